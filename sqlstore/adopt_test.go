@@ -175,7 +175,7 @@ func TestAdoptWaitsForNobody(t *testing.T) {
 	leader, follower := newStore(t, Config{Owner: 1}), newStore(t, Config{Owner: 2})
 	for _, s := range []*Store{leader, follower} {
 		s.Writer().SetRecord("kind", "name", []byte("before"))
-		fill(t, s, 2*imagePagesAhead, pageSize)
+		fill(t, s, pagesBeyondReadAhead, pageSize)
 		flush(t, s)
 	}
 	before := hashOf(t, follower)

@@ -13,8 +13,8 @@ import (
 var ErrStalled = errors.New("sqlstore: the reader of the database snapshot has stalled")
 
 const (
-	// imagePagesAhead is how many pages are read ahead.
-	imagePagesAhead = 64
+	// imagePiecesAhead pieces of imagePieceBytes are read ahead. Handing each page on would cost more than reading it.
+	imagePiecesAhead, imagePieceBytes = 2, 128 << 10
 	// imageStallTimeout is how long an image waits for its reader. While an image is read, SQLite's
 	// WAL cannot start again from the beginning, and grows with each write.
 	imageStallTimeout = time.Minute
@@ -106,7 +106,7 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 		return errors.Join(err, c.close())
 	}
 	bytes := n * c.pageSize
-	pages := make(chan []byte, imagePagesAhead)
+	pages := make(chan []byte, imagePiecesAhead)
 	result := make(chan error, 1)
 	// Owner: this call; ends with the last page, the stall timeout, or cancel.
 	// It has the read transaction, since the calling goroutine may block in w.Write.
@@ -144,20 +144,34 @@ func writePages(ctx context.Context, pages <-chan []byte, result <-chan error, w
 	return <-result
 }
 
-// readPages sends all pages in c's transaction to pages, and closes c.
+// readPages sends all pages in c's transaction to pages, and closes c. A piece is valid until the next one is received.
 func readPages(ctx context.Context, c *conn, pages chan<- []byte) (err error) {
 	defer func() { err = errors.Join(err, c.close()) }()
-	stall := time.NewTimer(imageStallTimeout)
-	defer stall.Stop()
-	return c.query("SELECT data FROM sqlite_dbpage ORDER BY pgno", func(row []column) error {
-		stall.Reset(imageStallTimeout)
+	var pieces [imagePiecesAhead + 2][]byte // one is being filled, and one written
+	next := 0
+	send := func() error {
 		select {
-		case pages <- row[0].Bytes:
+		case pages <- pieces[next]:
+			next = (next + 1) % len(pieces)
+			pieces[next] = pieces[next][:0]
 			return nil
-		case <-stall.C:
+		case <-time.After(imageStallTimeout):
 			return ErrStalled
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+	err = c.scan(ctx, "SELECT data FROM sqlite_dbpage ORDER BY pgno", func(row []column) error {
+		if len(pieces[next]) >= imagePieceBytes {
+			if err := send(); err != nil {
+				return err
+			}
+		}
+		pieces[next] = append(pieces[next], row[0].Bytes...)
+		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return send()
 }

@@ -24,13 +24,16 @@ func (w blockedWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// pagesBeyondReadAhead is a size of the database at which an image must wait for its reader.
+const pagesBeyondReadAhead = (imagePiecesAhead + 3) * imagePieceBytes / pageSize
+
 // TestImageStalls checks that a reader that has stopped reading does not keep SQLite's WAL in use
 // for ever.
 func TestImageStalls(t *testing.T) {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	testtime.Simulate(t, func(t *testing.T) {
 		s := newStore(t, Config{Path: path})
-		for i := range 2 * imagePagesAhead {
+		for i := range pagesBeyondReadAhead {
 			put(s, fmt.Sprint("key", i), strings.Repeat("x", pageSize))
 		}
 		w := make(blockedWriter)

@@ -66,8 +66,11 @@ func (d *Dir) OpenImage(ctx context.Context, mustCheck bool) (int64, io.ReadClos
 type imageFile struct {
 	file        *os.File
 	sum         hash.Hash
-	newestBytes []byte // the last bytes received, not written yet; at the end, they are the checksum
+	newestBytes []byte // the last bytes received, not written yet; they end with the checksum
 }
+
+// imagePieceBytes is the size of a write. One that ends within a page costs the kernel much more.
+const imagePieceBytes = 128 << 10
 
 // receiveImage makes a synced file of the output of SendImage, which fill must write. It leaves no file after an error.
 func receiveImage(path string, fill func(io.Writer) error) error {
@@ -76,7 +79,9 @@ func receiveImage(path string, fill func(io.Writer) error) error {
 		return err
 	}
 	image := &imageFile{file: f, sum: sha256.New()}
-	err = fill(image)
+	if err = fill(image); err == nil {
+		err = image.writeOldest(max(len(image.newestBytes)-sha256.Size, 0))
+	}
 	if err == nil && !bytes.Equal(image.newestBytes, image.sum.Sum(nil)) {
 		err = transport.ErrImageDamaged
 	}
@@ -92,14 +97,20 @@ func receiveImage(path string, fill func(io.Writer) error) error {
 // Write implements io.Writer.
 func (i *imageFile) Write(p []byte) (int, error) {
 	i.newestBytes = append(i.newestBytes, p...)
-	if ripe := len(i.newestBytes) - sha256.Size; ripe > 0 {
-		i.sum.Write(i.newestBytes[:ripe])
-		if _, err := point.Write(i.file, i.newestBytes[:ripe]); err != nil {
+	if ripe := len(i.newestBytes) - sha256.Size; ripe >= imagePieceBytes {
+		if err := i.writeOldest(ripe - ripe%imagePieceBytes); err != nil {
 			return 0, err
 		}
-		i.newestBytes = append(i.newestBytes[:0], i.newestBytes[ripe:]...)
 	}
 	return len(p), nil
+}
+
+// writeOldest moves the first n of newestBytes into the file.
+func (i *imageFile) writeOldest(n int) error {
+	i.sum.Write(i.newestBytes[:n])
+	_, err := point.Write(i.file, i.newestBytes[:n])
+	i.newestBytes = append(i.newestBytes[:0], i.newestBytes[n:]...)
+	return err
 }
 
 // removeFiles removes those of the files that exist, in their order. A marker must come before its image: without it,

@@ -19,6 +19,7 @@ func FuzzImage(f *testing.F) {
 	f.Add([]byte("SQLite format 3\x00"), []byte(nil), true, uint16(7))
 	f.Add(bytes.Repeat([]byte("x"), 100), bytes.Repeat([]byte("y"), 31), false, uint16(32))
 	f.Add([]byte(nil), make([]byte, 40), false, uint16(33))
+	f.Add(bytes.Repeat([]byte("abc"), imagePieceBytes), []byte(nil), true, uint16(40_000))
 	f.Fuzz(func(t *testing.T, body, tail []byte, whole bool, piece uint16) {
 		stream := slices.Concat(body, tail)
 		if whole {
@@ -34,8 +35,8 @@ func FuzzImage(f *testing.F) {
 				if n, err := w.Write(part); n != len(part) || err != nil {
 					t.Fatalf("Write of %d bytes: %d, %v", len(part), n, err)
 				}
-				if held := len(w.(*imageFile).newestBytes); held > sha256.Size {
-					t.Fatalf("%d bytes are held back, want at most %d", held, sha256.Size)
+				if held := len(w.(*imageFile).newestBytes); held > imagePieceBytes+sha256.Size {
+					t.Fatalf("%d bytes are held back, want at most a piece and the sum", held)
 				}
 			}
 			return nil
