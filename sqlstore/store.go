@@ -188,6 +188,7 @@ func (s *Store) load(c *conn, at position) (err error) {
 	}
 	index := newKeyIndex()
 	if !s.cfg.RecordsOnly {
+		readAhead(s.cfg.Path, memory.Limit()/2)
 		if index, err = scanIndex(c, at, headsOnly, anyRoom); err != nil {
 			return fmt.Errorf("%s: %w", s.cfg.Path, err)
 		}

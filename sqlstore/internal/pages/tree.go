@@ -57,12 +57,6 @@ func (f File) treePage(number uint32) (treePage, error) {
 	return p, nil
 }
 
-// The kinds of pages in the pointer map.
-const (
-	mappedFree  = 2
-	mappedChild = 5
-)
-
 // Walk reads the cells of one table.
 type Walk struct {
 	File     File
@@ -134,15 +128,13 @@ func (w *Walk) Orphans(before func()) {
 	}
 }
 
-// mappedKind returns what the pointer map says of a page; 0 if that is unknown. The map begins at page 2. Each of its
-// pages has five bytes for each of the pages that follow it.
+// mappedKind returns what the pointer map says of a page; 0 if that is unknown.
 func (w *Walk) mappedKind(number uint32) byte {
-	const entryBytes = 5
-	period := uint32(w.File.Size/entryBytes + 1)
-	if number < 3 {
+	period := w.File.mapPeriod()
+	if number <= firstMapPage {
 		return 0
 	}
-	mapNumber := (number-2)/period*period + 2
+	mapNumber := (number-firstMapPage)/period*period + firstMapPage
 	if mapNumber != w.mapNumber {
 		w.mapNumber = mapNumber
 		w.mapData, _ = w.File.page(mapNumber) // nil after an error
@@ -150,5 +142,5 @@ func (w *Walk) mappedKind(number uint32) byte {
 	if number == mapNumber || w.mapData == nil {
 		return 0
 	}
-	return w.mapData[(number-mapNumber-1)*entryBytes]
+	return w.mapData[(number-mapNumber-1)*mapEntryBytes]
 }

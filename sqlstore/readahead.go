@@ -1,0 +1,33 @@
+package sqlstore
+
+import (
+	"io"
+	"os"
+
+	"limpet/sqlstore/internal/pages"
+)
+
+// bytesPerJump is about how much a card reads in order, in the time that the leaves behind one jump cost it.
+const bytesPerJump = 64 << 10
+
+// readAhead brings the scattered parts of a database into the page cache, up to so many bytes. New rows get the pages
+// of compacted ones, so a scan of an old file needs a request for each leaf. It returns how much it has read, and
+// leaves errors to that scan.
+func readAhead(path string, limit int64) (read int64) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = f.Close() }() // it was only read
+	info, err := f.Stat()
+	if err != nil {
+		return 0
+	}
+	for offset, size := range pages.Open(f, info.Size(), pageSize).Scattered(bytesPerJump) {
+		n, err := io.Copy(io.Discard, io.NewSectionReader(f, offset, min(size, limit-read)))
+		if read += n; err != nil || read >= limit {
+			break
+		}
+	}
+	return read
+}
