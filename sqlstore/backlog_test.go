@@ -48,3 +48,36 @@ func TestWritesFollowASlowFlush(t *testing.T) {
 		<-done
 	})
 }
+
+// TestFlushLeavesASlowDiskToTheLog stops a flush, and asks how long it would pause between its pieces.
+func TestFlushLeavesASlowDiskToTheLog(t *testing.T) {
+	const size, room, slow = 2 * backlogStep, 32, 6 * fastPiece
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
+	testtime.Simulate(t, func(t *testing.T) {
+		disk := make(chan struct{})
+		defer close(disk)
+		s := newStore(t, Config{Path: path, FlushBytes: size, MaxPending: room * size, BeforeWrite: func() error {
+			<-disk
+			return nil
+		}})
+		for _, c := range []struct {
+			name       string
+			puts       int
+			took, want time.Duration
+		}{
+			{"no write since the flush began", 1, slow, 0},
+			{"writes go on", 1, slow, slow},
+			{"a fast disk", 0, fastPiece, 0},
+			{"a stall", 0, time.Minute, maxPause},
+			{"the flushes fall behind", room / 4, slow, 0},
+		} {
+			for range c.puts {
+				put(s, "key", strings.Repeat("v", size))
+			}
+			synctest.Wait()
+			if got := s.diskWriter.pauseAfter(c.took); got != c.want {
+				t.Errorf("%s: got a pause of %v, want %v", c.name, got, c.want)
+			}
+		}
+	})
+}

@@ -142,6 +142,7 @@ func openForWriting(path string) (writeConn, error) {
 // useConn makes the disk writer write with w.
 func (d *diskWriter) useConn(w writeConn) {
 	d.writeConn = w
+	w.conn.db.OnDiskWait = func(took time.Duration) { time.Sleep(d.pauseAfter(took)) }
 	d.sinceCheckpoint.lacksSpare = true
 	d.hasChecksums.Store(w.conn.hasChecksums)
 }

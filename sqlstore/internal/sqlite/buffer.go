@@ -15,9 +15,6 @@ const (
 	// maxGap is how much a read may skip and still continue the one before: the head of a frame in the WAL, or a
 	// page of the pointer map.
 	maxGap = 4096
-	// paceBytes is how much of a paced file may stay unsent when its buffer is emptied. So the disk gets about one
-	// buffer at a time, and a sync of the raft log waits behind no more.
-	paceBytes = 64 << 10
 )
 
 // bufferedFile replaces the methods of one open file (https://www.sqlite.org/c3ref/io_methods.html). SQLite makes a
@@ -44,7 +41,7 @@ type bufferedFile struct {
 	written            int64 // bytes since the last call of Conn.DatabaseBytesWritten
 	isPaced            bool
 	unsent             int64 // bytes since the last writeBack or sync
-	pacedFrom          int64 // in the WAL, the end of the page with the first unsynced write; see syncData
+	pacedFrom, pacedTo int64 // in the WAL, what is not synced, without the page of the first write; see syncData
 	keepsSize          bool  // a commit that has failed may be on disk, and need the pages beyond the end
 
 	runStart, runEnd int64 // of the latest reads that have followed each other
@@ -134,7 +131,7 @@ func write(tls *libc.TLS, file, from uintptr, size int32, offset int64) int32 {
 		page := int64(unix.Getpagesize())
 		f.pacedFrom = (offset/page + 1) * page
 	}
-	f.written += int64(size)
+	f.written, f.pacedTo = f.written+int64(size), max(f.pacedTo, offset+int64(size))
 	at := offset - f.offset
 	leavesGap := f.wal != 0 && at != f.dirtyTo
 	if f.size == 0 || leavesGap || at < 0 || at > f.size || at+int64(size) > bufferBytes {
@@ -144,9 +141,9 @@ func write(tls *libc.TLS, file, from uintptr, size int32, offset int64) int32 {
 		if f.writesThrough {
 			return cast[transfer](f.real.FxWrite)(tls, file, from, size, offset)
 		}
-		if f.isPaced && f.unsent >= paceBytes {
+		if f.isPaced && f.wal != 0 && f.unsent >= paceBytes {
 			f.unsent = 0
-			f.failure = writeBack(int(cast[*sqlite3.TunixFile](file).Fh), f.pacedFrom)
+			f.failure = f.send(0, 0)
 			if f.failure != sqlite3.SQLITE_OK {
 				return f.failure
 			}
@@ -184,7 +181,10 @@ func read(tls *libc.TLS, file, to uintptr, size int32, offset int64) int32 {
 
 func syncFile(tls *libc.TLS, file uintptr, flags int32) int32 {
 	f := bufferOf(file)
-	f.unsent, f.pacedFrom = 0, 0
+	if f.isPaced && f.wal == 0 {
+		f.paceWAL(tls)
+	}
+	f.unsent, f.pacedFrom, f.pacedTo = 0, 0, 0
 	return callEmpty(tls, file, f.real.FxSync, flags)
 }
 

@@ -59,8 +59,8 @@ func (c *Conn) writeGently(tables int64, version string) {
 	if c.database == nil || c.database.wal == 0 {
 		return
 	}
-	c.database.isPaced = true
-	cast[*bufferedFile](c.database.wal).isPaced = true
+	c.pace(c.database)
+	c.pace(cast[*bufferedFile](c.database.wal))
 	if version != testedVersion {
 		return
 	}

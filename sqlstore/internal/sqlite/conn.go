@@ -11,6 +11,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 	"unsafe"
 
 	"modernc.org/libc"
@@ -33,6 +34,8 @@ func (e *Error) Code() int { return int(e.code) }
 type Conn struct {
 	// OnWriteError, if set, gets each error of a write or a sync before the call returns it.
 	OnWriteError func(error)
+	// OnDiskWait, if set, learns how long the disk needed for each piece of a paced write. The next piece waits for it.
+	OnDiskWait func(time.Duration)
 
 	tls      *libc.TLS
 	db       uintptr       // 0 after Close
@@ -79,6 +82,8 @@ func (c *Conn) Close() error {
 		return err
 	}
 	if c.database != nil {
+		pacedConns.Delete(c.database)
+		pacedConns.Delete(cast[*bufferedFile](c.database.wal))
 		libc.Xfree(c.tls, c.database.wal)
 		libc.Xfree(c.tls, uintptr(unsafe.Pointer(c.database)))
 	}

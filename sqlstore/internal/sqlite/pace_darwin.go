@@ -5,8 +5,9 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
-// writeBack does nothing: only Linux sends pages to the disk without a sync.
-func writeBack(int, int64) int32 { return sqlite3.SQLITE_OK }
+// awaitSent and writeBack do nothing: only Linux sends pages to the disk without a sync.
+func awaitSent(uintptr, int64, int64) int32 { return sqlite3.SQLITE_OK }
+func writeBack(uintptr, int64, int64) int32 { return sqlite3.SQLITE_OK }
 
 // syncData is SQLite's own sync, which also empties the cache of the disk.
 func syncData(tls *libc.TLS, file uintptr, flags int32) int32 {

@@ -6,10 +6,19 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
-// writeBack waits until the disk has taken what the last call has sent, and sends what was written since, from an
-// offset on. It syncs nothing. The kernel reports an error of the disk only once, so the next sync would miss it.
-func writeBack(fd int, from int64) int32 {
-	switch unix.SyncFileRange(fd, from, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE) {
+// awaitSent waits until the disk has taken what writeBack has sent in a range of a file.
+func awaitSent(file uintptr, from, size int64) int32 {
+	return syncRange(file, from, size, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+}
+
+// writeBack sends what was written in a range of a file to the disk. It neither waits nor syncs.
+func writeBack(file uintptr, from, size int64) int32 {
+	return syncRange(file, from, size, unix.SYNC_FILE_RANGE_WRITE)
+}
+
+// syncRange returns the errors of the disk. The kernel reports each only once, so the next sync would miss it.
+func syncRange(file uintptr, from, size int64, flags int) int32 {
+	switch unix.SyncFileRange(int(cast[*sqlite3.TunixFile](file).Fh), from, size, flags) {
 	case nil, unix.ENOSYS, unix.EPERM, unix.EINVAL: // a sandbox may lack the call
 		return sqlite3.SQLITE_OK
 	case unix.ENOSPC:
