@@ -55,15 +55,14 @@ func detectCompression(in io.ReadSeeker) (string, error) {
 	return "", nil
 }
 
-// compress writes everything from in to out, compressed with zstd.
-func compress(ctx context.Context, out io.Writer, in io.Reader, progress Progress) error {
+// compress writes everything that fill writes to out, compressed with zstd.
+func compress(out io.Writer, fill func(io.Writer) error) error {
 	z, err := zstd.NewWriter(out, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1),
 		zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(zstdWindow))
 	if err != nil {
 		return err
 	}
-	err = fileutil.Copy(ctx, z, in, 0, progress)
-	return errors.Join(err, z.Close())
+	return errors.Join(fill(z), z.Close())
 }
 
 // newDecompressor returns a reader of the uncompressed data. kind is a result of detectCompression.

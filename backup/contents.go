@@ -268,18 +268,30 @@ func (c *Contents) checkHash(in io.Reader, sum hash.Hash) error {
 
 // readDatabase checks the pages and rows of the database, and sets the fields that describe its data.
 func (c *Contents) readDatabase(ctx context.Context, d *Database) error {
-	digest := sha256.New()
-	found := new(txn.Found)
-	p, err := sqlstore.Inspect(ctx, d.Path, d.Tail, func(kind, name string, data []byte) error {
-		fmt.Fprintf(digest, "%q %q %q\n", kind, name, data)
-		return found.AddRecord(kind, data)
+	err := c.describe(func(record RecordFunc) (*sqlstore.FileSummary, error) {
+		return sqlstore.Inspect(ctx, d.Path, d.Tail, record)
 	})
 	switch {
 	case errors.Is(err, sqlstore.ErrImageRefused) && isBolt(d.Path):
 		return etcdFileError{}
 	case errors.Is(err, sqlstore.ErrImageRefused): // without the file's name, since the file may be a copy of the snapshot
 		return damagedf("%s", strings.TrimPrefix(err.Error(), fmt.Sprintf("%v: %s: ", sqlstore.ErrImageRefused, d.Path)))
-	case err != nil:
+	}
+	return err
+}
+
+// RecordFunc receives each record of a database.
+type RecordFunc = func(kind, name string, data []byte) error
+
+// describe sets the fields that describe the data, from what inspect finds.
+func (c *Contents) describe(inspect func(RecordFunc) (*sqlstore.FileSummary, error)) error {
+	digest := sha256.New()
+	found := new(txn.Found)
+	p, err := inspect(func(kind, name string, data []byte) error {
+		fmt.Fprintf(digest, "%q %q %q\n", kind, name, data)
+		return found.AddRecord(kind, data)
+	})
+	if err != nil {
 		return err
 	}
 	fmt.Fprintf(digest, "%d %d", p.Rev, p.Floor)

@@ -21,7 +21,7 @@ import (
 func compressZstd(t testing.TB, data []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	if err := compress(context.Background(), &out, bytes.NewReader(data), nil); err != nil {
+	if err := compress(&out, func(w io.Writer) error { _, err := w.Write(data); return err }); err != nil {
 		t.Fatal(err)
 	}
 	return out.Bytes()

@@ -8,6 +8,7 @@
 // Invariants:
 //
 //	B1  A snapshot only gets its name, or is listed, when it is complete, synced and checked: hash, pages and rows.
+//	    If a member compresses its own snapshot, it checks pages and rows in the database from which it copies.
 //	B2  Files that a crash or a full disk leaves have other names (.part), and the next run removes them.
 //	B3  The newest complete snapshot of a name and member is never removed to make room for another.
 //	B4  A snapshot that is to be encrypted is never written in clear to its place, not even as a temporary file.

@@ -29,14 +29,17 @@ type KeeperConfig struct {
 	PublicKey func() string
 	DataDir   string
 
-	Source   Source
+	Source Source
+	// Image, if set, replaces Source for compressed snapshots. They are then written only once.
+	Image    InspectedImage
 	Position func() Position
 	Leading  func() bool
 
 	Now    func() time.Time                       // nil: the machine's clock
 	Sleep  func(d time.Duration) <-chan time.Time // nil: time.After
 	Logger *slog.Logger
-	Done   func(Outcome) // is called after each run; may be nil
+	Done   func(Outcome)     // is called after each run; may be nil
+	Wrote  func(bytes int64) // is called for each snapshot file, also a temporary one; may be nil
 }
 
 // Position changes with every change of the data. While it is the same as at the last snapshot, no new one is
@@ -74,6 +77,9 @@ func NewKeeper(cfg KeeperConfig) *Keeper {
 	}
 	if cfg.Sleep == nil {
 		cfg.Sleep = time.After
+	}
+	if cfg.Wrote == nil {
+		cfg.Wrote = func(int64) {}
 	}
 	return &Keeper{cfg: cfg}
 }
@@ -304,7 +310,7 @@ func (k *Keeper) takeIfChanged(ctx context.Context, series string, use keyUse) (
 		return state, false, nil
 	}
 	// The raft index also grows with entries that change no data, such as those of elections.
-	t, err := k.take(ctx, use, func(c *Contents) bool { return c.Digest != state.Digest })
+	t, err := k.take(ctx, use, state.Digest)
 	if err != nil {
 		return state, false, err
 	}

@@ -55,20 +55,28 @@ func (k *Keeper) readKey() (keyUse, error) {
 	return keyUse{key, key.Given() && !IsInDataDir(k.cfg.Dir.Path, k.cfg.DataDir)}, err
 }
 
-// take does the same as Take, and leaves the result in the folder, encrypted if need be.
-func (k *Keeper) take(ctx context.Context, use keyUse, wanted func(*Contents) bool) (*Taken, error) {
-	taking := Taking{Source: k.cfg.Source, Spool: k.cfg.Dir.Path, Compress: k.cfg.Compress, Wanted: wanted}
-	if !use.inFolder {
-		return Take(ctx, taking)
+// take leaves a new snapshot in the folder, encrypted if need be. It returns nil if its data has the digest unwanted.
+func (k *Keeper) take(ctx context.Context, use keyUse, unwanted string) (t *Taken, err error) {
+	taking := Taking{Source: k.cfg.Source, Spool: k.cfg.Dir.Path, Compress: k.cfg.Compress}
+	taking.Wanted = func(c *Contents) bool {
+		k.cfg.Wrote(c.Kept)
+		return c.Digest != unwanted
 	}
-	taking.Spool = k.cfg.DataDir // the check of pages and rows needs a file in clear (B4)
-	t, err := Take(ctx, taking)
-	if t == nil {
-		return nil, err
+	if use.inFolder {
+		taking.Spool = k.cfg.DataDir // the check needs a file in clear (B4)
+	}
+	if k.cfg.Compress && k.cfg.Image != nil {
+		t, err = taking.stream(ctx, k.cfg.Image)
+	} else {
+		t, err = Take(ctx, taking)
+	}
+	if t == nil || !use.inFolder {
+		return t, err
 	}
 	if err := t.Encrypt(ctx, use.key, k.cfg.Dir.Path); err != nil {
 		return nil, err
 	}
+	k.cfg.Wrote(t.Contents.Kept)
 	return t, nil
 }
 
@@ -89,10 +97,11 @@ func (k *Keeper) uploadCopy(ctx context.Context, state seriesState, use keyUse) 
 	if err := k.cfg.Dir.Verify(ctx, state.Snapshot); err != nil {
 		return Snapshot{}, err
 	}
-	encrypted, _, err := encryptFile(ctx, file, use.key, state.label(), k.cfg.Dir.Path)
+	encrypted, size, err := encryptFile(ctx, file, use.key, state.label(), k.cfg.Dir.Path)
 	if err != nil {
 		return Snapshot{}, err
 	}
+	k.cfg.Wrote(size)
 	s, err := Upload(ctx, k.cfg.Bucket, encrypted.Name(), state.uploadName(), nil)
 	return s, errors.Join(err, encrypted.remove())
 }

@@ -140,7 +140,8 @@ func (t *Taking) compress(ctx context.Context, raw *part, c *Contents) (_ *part,
 			err = errors.Join(err, compressed.remove())
 		}
 	}()
-	if err := compress(ctx, compressed, io.NewSectionReader(raw, 0, c.Kept), nil); err != nil {
+	copyRaw := func(w io.Writer) error { return fileutil.Copy(ctx, w, io.NewSectionReader(raw, 0, c.Kept), 0, nil) }
+	if err := compress(compressed, copyRaw); err != nil {
 		return nil, err
 	}
 	info, err := compressed.Stat()

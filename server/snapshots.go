@@ -29,16 +29,14 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: settings.SnapshotDir(&r.cfg.Config),
 		PublicKey: r.backupPublicKey, DataDir: r.cfg.DataDir,
 		Series: func() string { return backup.Series(o.Name, r.local.Hello().Name, r.clusterID()) },
-		Source: backup.ImageSource(r.store.Image),
+		Source: backup.ImageSource(r.store.Image), Image: r.store.InspectedImage,
+		Wrote: func(bytes int64) { r.wear.Add(wear.Snapshots, bytes, snapshotSyncs) },
 		Position: func() backup.Position {
 			return backup.Position{Revision: r.store.Rev(), Compacted: r.store.Floor(), Index: r.store.Applied()}
 		},
 		Leading: r.node.Leading, Logger: r.log.Logger,
 		Done: func(out backup.Outcome) { // the keeper has logged the errors
 			r.metrics.Snapshots.Note(out.Snapshot.Bytes, out.Err)
-			if out.Taken { // even if the upload has failed
-				r.wear.Add(wear.Snapshots, out.Snapshot.Bytes, snapshotSyncs)
-			}
 			if out.Err != nil {
 				r.log.Keep(finding.SnapshotFailed, "the scheduled snapshot failed", "error", out.Err)
 			} else {

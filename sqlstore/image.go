@@ -28,7 +28,33 @@ const (
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must
 // not be used, even if it has the full size.
 func (s *Store) Image(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
-	return s.image(ctx, withValues, true, size, w)
+	return s.image(ctx, checkTo(withValues), true, size, w)
+}
+
+// InspectedImage is Image, and also does what Inspect would do with the result. It leaves Versions and Bytes at 0.
+// record runs on another goroutine, and must not be relied on after an error.
+func (s *Store) InspectedImage(
+	ctx context.Context, size func(bytes int64) error, w io.Writer, record func(kind, name string, data []byte) error,
+) (*FileSummary, error) {
+	p := new(FileSummary)
+	check := func(ctx context.Context, c *conn, at position) error {
+		p.Rev, p.Floor, p.Applied, p.Owner = at.rev, at.floor, at.applied, at.owner
+		if err := checkEverything(ctx, c, at, withValues); err != nil {
+			return err
+		}
+		return scanAllRecords(c, at, record)
+	}
+	if err := s.image(ctx, check, true, size, w); err != nil {
+		return nil, err
+	}
+	return p, nil
+}
+
+// imageCheck checks the state that an image has, through a connection of its own.
+type imageCheck func(ctx context.Context, c *conn, at position) error
+
+func checkTo(d depth) imageCheck {
+	return func(ctx context.Context, c *conn, at position) error { return checkEverything(ctx, c, at, d) }
 }
 
 // ImageForMember is Image, except that it also has the rows whose values no source has. They are marked as lost there,
@@ -39,9 +65,9 @@ func (s *Store) ImageForMember(ctx context.Context, size func(bytes int64) error
 		return err
 	}
 	if s.repairs.hasLost() {
-		return s.image(ctx, withKeptValues, false, size, w)
+		return s.image(ctx, checkTo(withKeptValues), false, size, w)
 	}
-	return s.image(ctx, withValues, false, size, w)
+	return s.image(ctx, checkTo(withValues), false, size, w)
 }
 
 // PrepareImage asks the sources once more for lost values, since an image may replace the last good copy. With
@@ -61,10 +87,12 @@ func (s *Store) PrepareImage(ctx context.Context, mustCheck bool) (err error) {
 // UncheckedImage is ImageForMember for a member that checks the image, as Adopt does. It only reads the file once, from
 // beginning to end. Call PrepareImage before.
 func (s *Store) UncheckedImage(ctx context.Context, size func(bytes int64) error, w io.Writer) error {
-	return s.image(ctx, unchecked, false, size, w)
+	return s.image(ctx, nil, false, size, w)
 }
 
-func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(bytes int64) error, w io.Writer) error {
+func (s *Store) image(
+	ctx context.Context, check imageCheck, mustFlush bool, size func(bytes int64) error, w io.Writer,
+) error {
 	began := time.Now()
 	var (
 		c, checker *conn
@@ -74,7 +102,7 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 		if err := s.diskWriter.flush(); err != nil && mustFlush {
 			return err
 		}
-		if c, at, err = s.diskWriter.openSnapshot(); err != nil || d == unchecked {
+		if c, at, err = s.diskWriter.openSnapshot(); err != nil || check == nil {
 			return err
 		}
 		if checker, _, err = s.diskWriter.openSnapshot(); err != nil {
@@ -91,11 +119,11 @@ func (s *Store) image(ctx context.Context, d depth, mustFlush bool, size func(by
 	// Owner: this call; ends with the check, or with cancel.
 	go func() {
 		defer close(checked)
-		if d == unchecked {
+		if check == nil {
 			return
 		}
 		point.Step(s.cfg.Path, "check the database")
-		err := s.repairs.noteDamage(errors.Join(checkEverything(ctx, checker, at, d), checker.close()))
+		err := s.repairs.noteDamage(errors.Join(check(ctx, checker, at), checker.close()))
 		if errors.Is(err, ErrUnreadable) {
 			cancel(err)
 		}

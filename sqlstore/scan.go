@@ -98,7 +98,6 @@ const (
 	headsOnly depth = iota
 	withValues
 	withKeptValues // as withValues, but a row that was written without its lost value is no error
-	unchecked      // an image is sent without a scan
 )
 
 // scanAllRows calls fn for each row of a file at a position, in the order of the IDs. fn may be nil. It must
