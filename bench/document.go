@@ -67,6 +67,12 @@ const cardMethod = `
   as removed. kine keeps its last 1000 revisions.
 - **A cold start** follows a clean stop, with none of the data in the page cache. The objects were written in a random
   order. The list reads pages of 500 keys from the leader. The program itself is not on the card.
+- **The aged site** has 25 000 objects of up to 30 kB. An eighth of them was updated in random order and compacted, eight times.
+  Its cold starts come before that, after it, and after a defragmentation. For the random updates, the device has its full speed,
+  and the last compaction waits for its space. The row join uses the same site.
+- **A scattered compaction** follows 20 000 puts of 3000 bytes to random keys, of which half survive.
+- **p99** includes waits that a real card does not have. Linux grants the limits for 100 ms at a time, so a store that uses them up
+  sooner waits longer for the next grant.
 `
 
 const restoreNote = `limpet restores its continuous backup from a folder.
@@ -157,6 +163,10 @@ func render(dir string) error {
 func generatedFiles(runs ...savedRun) map[string]string {
 	d := &document{rows: allRows(), rec: figuresOf(runs), files: map[string]string{}}
 	d.text.WriteString(introduction)
+	d.add(summaryTable(d.rows, d.rec), memoryNote)
+	d.add("## Where another store wins", winsNote, winsTable(winsOfOthers(d.rows, d.rec, false)))
+	d.addFolded("Among the latencies and further costs", winsTable(winsOfOthers(d.rows, d.rec, true)))
+	d.add("## Overview")
 	d.addChart("overview", "Ratios of limpet to etcd", overviewChart(d.rows, d.rec))
 	d.add("## An idle k3s", idleNote, idleTables(d.rec), limits["idle"]+idleMethod)
 	d.add("## At the speed of an SD card", cardNote, commonTable(d.group("card"), threeStores, d.rec, false))

@@ -13,6 +13,7 @@ var limits = map[string]string{
 	"rss":     "Memory holds the index of all keys, the newest revisions, caches and the used pages of the binary.",
 	"idle":    "Each group of writes needs one sync of the log, which writes at least one block.",
 	"restart": "The index of the keys is rebuilt from SQLite.",
+	"join":    "Both sides hash the database, and the receiver checks all its pages and rows, which etcd does not.",
 	"size":    "The binary contains SQLite, gRPC, etcdctl and an S3 client.",
 
 	"put4k":    "A value is written to raft's log and to the database.",

@@ -182,19 +182,19 @@ func cardSnapshotRow() *row {
 		if err = errors.Join(err, c.startAgain(ctx)); err != nil {
 			return nil, err
 		}
-		var counts wearCounts
-		for counts["snapshots"].bytes == 0 {
+		var files []string
+		for len(files) == 0 {
 			// On a card, a temporary file lives long enough for Linux to write it. The sync stands for that.
 			_, syncErr := c.disks.readStats()
-			counts, err = readWear(ctx, c.address())
+			files, err = filepath.Glob(filepath.Join(c.members[0].config.dir, "snapshots", "*.zst"))
 			if err = errors.Join(err, syncErr, sleep(ctx, 100*time.Millisecond)); err != nil {
 				return nil, err
 			}
 		}
-		to, err := c.disks.readStats()
-		files, _ := filepath.Glob(filepath.Join(c.members[0].config.dir, "snapshots", "*.zst")) // the pattern is valid
-		if err != nil || len(files) != 1 {
-			return nil, errors.Join(err, fmt.Errorf("want one snapshot, got %q", files))
+		to, statErr := c.disks.readStats()
+		counts, err := readWear(ctx, c.address())
+		if err = errors.Join(err, statErr); err != nil {
+			return nil, err
 		}
 		info, err := os.Stat(files[0])
 		if err != nil {
@@ -206,6 +206,6 @@ func cardSnapshotRow() *row {
 			"cardsnapshot.size": size / 1e6,
 		}, nil
 	})
-	r.sides = []string{"limpet"}
+	r.sides = limpetAlone
 	return r
 }

@@ -28,7 +28,7 @@ func rssRow() *row {
 	for _, at := range memoryStates {
 		r.metrics = append(r.metrics,
 			metric{id: "rss." + at.name, title: "RSS " + at.title, unit: "MiB", isCost: true, charted: true},
-			metric{id: "rss." + at.name + ".anon", title: "RssAnon " + at.title, unit: "MiB", isCost: true, secondary: true})
+			metric{id: "rss." + at.name + ".anon", title: "RssAnon " + at.title, unit: "MiB", isCost: true})
 	}
 	r.metrics = append(r.metrics,
 		metric{id: "rss.peak", title: "VmHWM at the end", unit: "MiB", isCost: true, secondary: true})

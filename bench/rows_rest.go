@@ -13,8 +13,8 @@ const restWindows = 10
 func restRow() *row {
 	r := &row{name: "rest", members: threeMembers, concurrent: true, metrics: []metric{
 		{id: "rest.rss", title: "RSS idle, 3 members together", unit: "MiB", isCost: true, charted: true},
+		{id: "rest.anon", title: "RssAnon idle, 3 members together", unit: "MiB", isCost: true},
 		{id: "rest.cpu", title: "CPU idle, 3 members together", unit: "s/min", isCost: true},
-		{id: "rest.anon", title: "RssAnon idle, 3 members together", unit: "MiB", isCost: true, secondary: true},
 		{id: "rest.pages", title: "written (write_bytes) idle, 3 members together", unit: "KiB/min", isCost: true, secondary: true},
 	}}
 	r.run = func(ctx context.Context, b *bench, r *row) error {

@@ -48,7 +48,9 @@ func (w Workload) writes() iter.Seq2[int, []int] {
 }
 
 // Replay sends the workload to an empty store. As with Kubernetes, each revision changes one key.
-func (w Workload) Replay(ctx context.Context, kv pb.KVClient) error { return w.replay(ctx, kv, 0, rounds) }
+func (w Workload) Replay(ctx context.Context, kv pb.KVClient) error {
+	return w.replay(ctx, kv, 0, rounds)
+}
 
 // Create is the first part of Replay. It writes each object once.
 func (w Workload) Create(ctx context.Context, kv pb.KVClient) error { return w.replay(ctx, kv, 0, 0) }
