@@ -27,8 +27,8 @@ func TestStreamedSnapshotIsWhatOpenFinds(t *testing.T) {
 // TestStreamIsDroppedIfItsCheckFails lets the check fail after the last byte, as it may in a large database.
 func TestStreamIsDroppedIfItsCheckFails(t *testing.T) {
 	b, taking, damage := newTestMember(t), Taking{Spool: t.TempDir()}, errors.New("a row is damaged")
-	image := func(ctx context.Context, size func(int64) error, w io.Writer, _ RecordFunc) (*sqlstore.FileSummary, error) {
-		return nil, errors.Join(b.Image(ctx, size, w), damage)
+	image := func(ctx context.Context, n func(int64) error, w io.Writer, _ RecordFunc) (*sqlstore.FileSummary, error) {
+		return nil, errors.Join(b.Image(ctx, n, w), damage)
 	}
 	if _, err := taking.stream(t.Context(), image); !errors.Is(err, damage) {
 		t.Errorf("got %v, want %v", err, damage)
@@ -47,7 +47,7 @@ func TestKeeperWritesACompressedSnapshotOnce(t *testing.T) {
 	k.b.Writer().Publish(k.b.Applied() + 1)
 	check(t, k.once())
 	if names := k.names(k.cfg.Dir); len(names) != 1 || len(written) != 2 {
-		t.Errorf("with the same data: the folder has %q, and %d files were counted; want one and two", names, len(written))
+		t.Errorf("the same data: the folder has %q, and %d files were counted; want one and two", names, len(written))
 	}
 }
 

@@ -122,7 +122,8 @@ func cardChurnRow() *row {
 		b.sayLayers(ctx, c.cluster, "cardchurn", float64(site.Objects()))
 		to, err := c.stopAndCount()
 		return sample{
-			"cardchurn.bytes": to.bytesSince(from) / float64(site.Bytes), "cardchurn.size": float64(status.DbSize) / 1e6,
+			"cardchurn.bytes": to.bytesSince(from) / float64(site.Bytes),
+			"cardchurn.size":  float64(status.DbSize) / 1e6,
 		}, err
 	})
 }

@@ -2,20 +2,20 @@ package main
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 )
 
 // decidingFigures are the metrics at the top of RESULTS.md.
 var decidingFigures = []string{
-	"idle.lived-one.bytes", "idle.single.rss", "idle.single.anon", "cardrollout.rate", "cardputx3.p99", "cardchurn.bytes",
-	"cardaged.aged.time", "put200.rate", "freeze.gap", "stall.leader.gap",
+	"idle.lived-one.bytes", "idle.single.rss", "idle.single.anon", "cardrollout.rate", "cardputx3.p99",
+	"cardchurn.bytes", "cardaged.aged.time", "put200.rate", "freeze.gap", "stall.leader.gap",
 }
 
-const memoryNote = `RssAnon is the process's own memory. The rest of RSS is mapped files, which the kernel can drop: for limpet, its binary.`
+const memoryNote = `RssAnon is the process's own memory.
+The rest of RSS is mapped files, which the kernel can drop: for limpet, its binary.`
 
-const winsNote = `These are all figures in which the median of another store is better. The last column says by what factor.
+const winsNote = `These are all figures in which the median of another store is better, and by what factor.
 Of an idle k3s, only the setup with the largest factor is shown. [Why](#why-other-stores-win) has the causes.`
 
 // summaryTable returns the deciding figures.
@@ -87,7 +87,7 @@ func winsTable(wins []win) string {
 		if w.theirs == 0 {
 			factor = noValue
 		}
-		t = append(t, []string{label(w.metric), formatNumber(w.ours), fmt.Sprint(w.side, " ", formatNumber(w.theirs)), factor})
+		t = append(t, []string{label(w.metric), formatNumber(w.ours), w.side + " " + formatNumber(w.theirs), factor})
 	}
 	return markdown(t)
 }

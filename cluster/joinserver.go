@@ -164,7 +164,8 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 		samePlace := !req.Follows && slices.ContainsFunc(req.PeerURLs, func(u string) bool { return slices.Contains(m.PeerURLs, u) }) ||
 			(m.Name == req.Name || j.promisedNames[m.ID] == req.Name) && j.sameBoard(m.ID, req.Board)
 		samePlace = samePlace || m.ID == req.Replaces
-		hasPredecessor := m.Learner && m.Replaces != 0 || ms.Member(m.Replaces) != nil || len(membersAt(ms, m.PeerURLs)) > 1
+		sharesURL := len(membersAt(ms, m.PeerURLs)) > 1
+		hasPredecessor := m.Learner && m.Replaces != 0 || ms.Member(m.Replaces) != nil || sharesURL
 		isUnfinished := m.Auto && hasPredecessor && !hasVote(n, m.ID)
 		if m.ID == req.ID || !isUnfinished || !samePlace || !j.peers.unreachable(ctx, m.ID) {
 			continue
