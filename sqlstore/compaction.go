@@ -11,8 +11,7 @@ const (
 	sliceRows = 2000
 	// minPlannedRows is how many rows one walk of a small index may collect.
 	minPlannedRows = 16 << 10
-	// If more than minFreeBytes, and more than two thirds of the file, are free after a compaction, half of the free
-	// pages are given back. That moves pages in use, and is wasted on a file that will grow again.
+	// minFreeBytes is how much may always stay free in the file.
 	minFreeBytes = 4 << 20
 )
 
@@ -21,9 +20,10 @@ const (
 type compaction struct {
 	floor   int64
 	began   time.Time
-	deleted int  // number of rows
-	planned []ID // the next rows to delete, ascending
-	end     ID   // all rows below it are planned or deleted
+	unused  int64 // bytes that were free at its beginning, so that no row since the last one has needed them
+	deleted int   // number of rows
+	planned []ID  // the next rows to delete, ascending
+	end     ID    // all rows below it are planned or deleted
 }
 
 // compactSlice does the next step of a compaction: a flush that also deletes up to sliceRows rows below the floor.
@@ -34,7 +34,7 @@ func (d *diskWriter) compactSlice() error {
 	s, c := d.s, &d.compaction
 	began := time.Now()
 	if c.deleted == 0 { // also after a failure, since the floor may have risen
-		*c = compaction{floor: s.mem.removableFloor(), began: began}
+		*c = compaction{floor: s.mem.removableFloor(), began: began, unused: d.freeBytes()}
 	}
 	if len(c.planned) == 0 {
 		c.planned, c.end = s.mem.index.lowestCompacted(&s.mem.mu, c.floor)
@@ -73,8 +73,8 @@ func (d *diskWriter) pruneIndex() {
 	}
 }
 
-// finishCompaction announces that all rows below the floor are deleted, and gives pages back if many
-// are free.
+// finishCompaction announces that all rows below the floor are deleted, and gives half of the free pages back if they
+// are many.
 func (d *diskWriter) finishCompaction() error {
 	if err := d.updateSizes(); err != nil { // before WaitCompacted returns, since its caller may read the sizes next
 		return err
@@ -97,7 +97,9 @@ func (d *diskWriter) finishCompaction() error {
 	if limit := d.s.cfg.ShrinkAbove; limit > 0 && d.fileBytes.Load() > limit {
 		return d.vacuum(d.freeBytes())
 	}
-	if free := d.freeBytes(); free > minFreeBytes && free > 2*d.usedBytes.Load() {
+	// Shrinking moves pages in use, which is wasted on a file that will grow again. But each snapshot copies free pages.
+	isTooLarge := c.unused*4 > d.fileBytes.Load() || d.freeBytes() > 2*d.usedBytes.Load()
+	if free := d.freeBytes(); free > minFreeBytes && isTooLarge {
 		return d.vacuum(free / 2)
 	}
 	return nil

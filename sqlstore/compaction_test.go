@@ -221,20 +221,30 @@ func TestMendDuringACompaction(t *testing.T) {
 	}
 }
 
-func TestOnlyAMostlyFreeFileShrinks(t *testing.T) {
+func TestFileShrinksUnlessItGrowsAgain(t *testing.T) {
 	const values, size = 200, 64 << 10
-	for kept, wantsShrink := range map[int]bool{values / 2: false, values / 10: true} {
+	for name, c := range map[string]struct {
+		keys        int
+		puts        []int // before each compaction
+		wantsShrink bool
+	}{
+		"half is freed":          {values / 2, []int{values}, false},
+		"half is used again":     {values / 2, []int{values, values / 2}, false},
+		"half is not used again": {values / 2, []int{values, 1}, true},
+		"most is freed":          {values / 10, []int{values}, true},
+	} {
 		s := newStore(t, Config{})
-		for i := range values {
-			put(s, fmt.Sprint(i%kept), strings.Repeat("v", size))
+		for _, puts := range c.puts {
+			for i := range puts {
+				put(s, fmt.Sprint(i%c.keys), strings.Repeat("v", size))
+			}
+			flush(t, s)
+			compact(t, s, s.Rev())
+			waitCompacted(t, s)
+			onDiskWriter(t, s, func() {}) // the file shrinks after the compaction has ended
 		}
-		flush(t, s)
-		before := s.Stats().Size
-		compact(t, s, s.Rev())
-		waitCompacted(t, s)
-		onDiskWriter(t, s, func() {}) // the file shrinks after the compaction has ended
-		if after := s.Stats().Size; after < before != wantsShrink {
-			t.Errorf("%d of %d values stay: the file had %d bytes, and has %d", kept, values, before, after)
+		if got := s.Stats().Size; got < values*size != c.wantsShrink {
+			t.Errorf("%s: the file has %d bytes; want it to shrink: %t", name, got, c.wantsShrink)
 		}
 	}
 }
