@@ -10,9 +10,9 @@ import (
 // bytesPerJump is about how much a card reads in order, in the time that the leaves behind one jump cost it.
 const bytesPerJump = 64 << 10
 
-// readAhead brings the scattered parts of a database into the page cache, up to so many bytes. New rows get the pages
-// of compacted ones, so a scan of an old file needs a request for each leaf. It returns how much it has read, and
-// leaves errors to that scan.
+// readAhead brings the scattered parts of a database into the page cache. New rows get the pages of compacted ones, so a
+// scan of an old file needs a request for each leaf. If the parts exceed limit, it reads none: the scan would push
+// them out before it needs them. It returns how much it has read, and leaves errors to that scan.
 func readAhead(path string, limit int64) (read int64) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -23,11 +23,13 @@ func readAhead(path string, limit int64) (read int64) {
 	if err != nil {
 		return 0
 	}
+	var parts []io.Reader
 	for offset, size := range pages.Open(f, info.Size(), pageSize).Scattered(bytesPerJump) {
-		n, err := io.Copy(io.Discard, io.NewSectionReader(f, offset, min(size, limit-read)))
-		if read += n; err != nil || read >= limit {
-			break
+		if limit -= size; limit < 0 {
+			return 0
 		}
+		parts = append(parts, io.NewSectionReader(f, offset, size))
 	}
+	read, _ = io.Copy(io.Discard, io.MultiReader(parts...))
 	return read
 }

@@ -33,7 +33,7 @@ func TestOnlyAScatteredFileIsReadAhead(t *testing.T) {
 	if got, size := readAheadNow(math.MaxInt64), s.Stats().Size; got < size/2 {
 		t.Errorf("an old file of %d bytes: %d were read, want most", size, got)
 	}
-	if got := readAheadNow(limit); got != limit {
-		t.Errorf("with a limit of %d bytes, %d were read", limit, got)
+	if got := readAheadNow(limit); got != 0 {
+		t.Errorf("with a limit of %d bytes, %d were read, want none", limit, got)
 	}
 }
