@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -62,7 +63,7 @@ func compress(out io.Writer, fill func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(fill(z), z.Close())
+	return cmp.Or(fill(z), z.Close()) // Close repeats the error of a write
 }
 
 // newDecompressor returns a reader of the uncompressed data. kind is a result of detectCompression.

@@ -22,7 +22,7 @@ const (
 
 // Image writes the whole database, as it is when the call begins, to w as one SQLite file. It has
 // everything that is published. Before the first byte, Image calls size with the exact size, which
-// is a multiple of 512. If w accepts no data for a minute while there are more pages to read,
+// is a multiple of 512. If w needs over a minute for 128 KiB while there are more pages to read,
 // Image returns ErrStalled.
 //
 // The database is checked meanwhile. If Image returns an error, such as a Damage, what w has got must

@@ -195,7 +195,7 @@ func FlagsOf(c *Config) Flags {
 				"short for --s3-bucket and --s3-folder (default: snapshots in the data directory)"),
 		onSnapshots.flag("snapshot-name", &c.Snapshots.Name, Private,
 			"prefix of snapshot names; the member name, the cluster ID and the time are appended"),
-		onSnapshots.flag("snapshot-compress", &c.Snapshots.Compress, Private, "compress snapshots if that saves space"),
+		onSnapshots.flag("snapshot-compress", &c.Snapshots.Compress, Private, "compress snapshots with zstd"),
 		onSnapshots.flag("snapshot-format", &c.Snapshots.Format, Private, "format for etcdctl snapshot save: limpet, "+
 			"or etcd for use with etcdutl; limpet's own snapshots are not affected"),
 		onSnapshots.flag("s3-bucket", &s3.Bucket, Private,
