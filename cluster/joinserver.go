@@ -187,8 +187,9 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 	newMember := &txn.Member{ID: req.ID, PeerURLs: req.PeerURLs, Learner: true, Auto: true}
 	atURL := membersAt(ms, req.PeerURLs)
 	if len(atURL) > 1 && !req.Follows {
-		return nil, fmt.Errorf("limpet: members %x and %x both have one of the peer URLs %v, and only one can be "+
-			"replaced: remove the other one with limpet member remove", atURL[0].ID, atURL[1].ID, req.PeerURLs)
+		return nil, fmt.Errorf("limpet: members %x, %s, and %x, %s, both have one of the peer URLs %v: "+
+			"remove one that is gone with limpet member remove",
+			atURL[0].ID, atURL[0].Name, atURL[1].ID, atURL[1].Name, req.PeerURLs)
 	}
 	m := cmp.Or(atURL...)
 	if m != nil && m.Started() && req.Follows {
