@@ -97,7 +97,7 @@ func (d *diskWriter) finishCompaction() error {
 	if limit := d.s.cfg.ShrinkAbove; limit > 0 && d.fileBytes.Load() > limit {
 		return d.vacuum(d.freeBytes())
 	}
-	// Shrinking moves pages in use, which is wasted on a file that will grow again. But each snapshot copies free pages.
+	// Shrinking moves pages in use, in vain if the file will grow again. But each snapshot copies free pages.
 	isTooLarge := c.unused*4 > d.fileBytes.Load() || d.freeBytes() > 2*d.usedBytes.Load()
 	if free := d.freeBytes(); free > minFreeBytes && isTooLarge {
 		return d.vacuum(free / 2)
