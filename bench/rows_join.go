@@ -99,7 +99,7 @@ func hasKeys(ctx context.Context, v *server, keys int) bool {
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer func() { _ = conn.Close() }() // it has only read
 	count := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true, Serializable: true}
 	got, err := pb.NewKVClient(conn).Range(ctx, count)
 	return err == nil && got.Count == int64(keys)
