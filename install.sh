@@ -936,39 +936,6 @@ put_witness_settings() {
 	sed -e '/^#/d' -e 's/^/          /' "$CONFIG"
 }
 
-# report_witness waits until the witness has its vote, and otherwise says what to do. A witness that
-# has reached a board gets more time: its vote comes about 12 seconds after it has joined.
-report_witness() {
-	at=$(setting listen-status-address)
-	if [ "$at" = off ]; then
-		info "$NAME is running. To see whether it has joined, run limpet status on a member"
-		return 0
-	fi
-	set -- "$BIN" witness status ${at:+--address "$at"}
-	info "waiting for the members"
-	n=0 limit=8
-	while [ $n -lt $limit ]; do
-		is_running || fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
-		"$@" -o json >"$TMP/status" 2>/dev/null || true
-		if grep -q '"connected": *true' "$TMP/status"; then
-			limit=40
-			if grep -q '"voter": *true' "$TMP/status"; then
-				info "the witness has joined its cluster, and has a vote. To see its state: $*"
-				return 0
-			fi
-		fi
-		sleep 1
-		n=$((n + 1))
-	done
-	"$@" 2>&1 | sed 's/^/          /'
-	if grep -q '"connected": *true' "$TMP/status"; then
-		warn "the witness has reached a member, but has no vote yet, and keeps trying. Two members must be running, all members must be upgraded, and there must be no other witness. Run limpet status on a member"
-	else
-		warn "the witness has not reached a member yet, and keeps trying. Check that the members are running, and that this machine can connect to their peer port, usually 2380. If their addresses or their token have changed, create a new invite (limpet witness invite --boards HOST,HOST), and run install.sh --witness again. If only the members can open connections, set --witness-address on them"
-	fi
-	info "To see whether it is still waiting: $*"
-}
-
 # install_witness installs or upgrades a witness. Its arguments are the flags of limpet witness.
 install_witness() {
 	read_invite
@@ -989,7 +956,8 @@ install_witness() {
 	enable_service
 	start_service
 	if [ -n "$STARTED" ] || is_running; then
-		report_witness
+		"$BIN" after-witness-install "$BIN" "$(setting listen-status-address)" || is_running ||
+			fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
 	else
 		info "$NAME is installed, but was not started"
 	fi

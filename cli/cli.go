@@ -44,6 +44,7 @@ func Run(args []string, version string) int {
 	}
 	app := newApp(version, os.Stdout)
 	program.AddFacts(app, memberFacts) // not in newApp, whose commands all get a manual page
+	witnesscli.AddAfterInstall(app)
 	return program.Run(app, args, cluster.ErrRemoved, witness.ErrRemoved)
 }
 

@@ -36,6 +36,7 @@ func main() {
 	}
 	program.Complete(app, "")
 	program.AddFacts(app, nil)
+	witnesscli.AddAfterInstall(app)
 	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))
 }
 
