@@ -145,6 +145,31 @@ func testWipedAfterAnAbandonedReplacement(t *simT) {
 	wantOneCluster(t, bs...)
 }
 
+// TestWipedBesideAnotherMemberAtItsURL has two members at one peer URL that limpet may not remove by itself. The empty
+// member waits, names both, and joins when an operator has removed one.
+func TestWipedBesideAnotherMemberAtItsURL(t *testing.T) {
+	simulate(t, testWipedBesideAnotherMemberAtItsURL)
+}
+
+func testWipedBesideAnotherMemberAtItsURL(t *simT) {
+	bs := runningCluster(t, 3)
+	old := bs[0].running().Membership().Member(bs[2].identity().Member)
+	other := &txn.Member{ID: 0xdead, Name: "other", PeerURLs: old.PeerURLs, Learner: true, Replaces: old.ID}
+	if _, err := bs[0].running().Propose(t.Context(), &txn.MemberAdd{Member: other}); err != nil {
+		t.Fatal(err)
+	}
+	bs[2].wipe(0xb1)
+	bs[2].start()
+	bs[2].awaitWaiting("dead, other")
+	bs[2].awaitWaiting(fmt.Sprintf("%x, %s", old.ID, old.Name))
+	if _, err := bs[0].running().Propose(t.Context(), &txn.MemberRemove{ID: other.ID}); err != nil {
+		t.Fatal(err)
+	}
+	awaitMember(t, bs...)
+	testtime.Until(t, "three members", func() bool { return len(bs[0].running().Membership().Members) == 3 })
+	wantOneCluster(t, bs...)
+}
+
 // TestTwoWiped checks that two wiped members wait for the third, which has the data, and do not form a new
 // cluster.
 func TestTwoWiped(t *testing.T) { simulate(t, testTwoWiped) }
