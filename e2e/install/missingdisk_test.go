@@ -59,6 +59,7 @@ func TestMissingDisk(t *testing.T) {
 		{`serve "$ready" --data-dir $D`, newInMnt, inFstab},
 		{`serve "$ready" --data-dir /root/new --wal-dir $D`, inFstab, inFstab},
 		{`mkdir -p $D; serve "$ready" --data-dir /root/new --restore-if-empty --backup $D`, inFstab, inFstab},
+		{"limpet import kine --data-dir /root/new/data --wal-dir $D /root/none", inFstab, always}, // before any work
 		{"limpet snapshot save --dir $D", emptyInMnt, emptyInMnt},
 		{"limpet config set --dry-run --data-dir $D", newInMnt, emptyInMnt},
 		{"INSTALL_LIMPET_SKIP_DOWNLOAD=true sh /root/install.sh --dry-run --data-dir $D",

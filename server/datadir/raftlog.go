@@ -52,8 +52,8 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	if _, err := os.Stat(d.File(raftFolder)); err == nil {
 		return d.File(raftFolder), nil
 	}
-	if at := fileutil.MissingMount("/", walDir, fileutil.InFstab); at != "" { // the mount would hide the log
-		return "", fmt.Errorf("--wal-dir: no disk is mounted at %s: mount it, or remove it from /etc/fstab", at)
+	if err := InspectWALDir(walDir); err != nil {
+		return "", err
 	}
 	if err := os.MkdirAll(wanted, 0o700); err != nil {
 		return "", fmt.Errorf("--wal-dir: %s cannot be created: %w", wanted, safefile.WithoutPath(err))
@@ -64,4 +64,13 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	}
 	id.RaftDir = wanted
 	return "", d.Save(id)
+}
+
+// InspectWALDir returns an error if a new raft log must not be created below walDir, since a later mount would hide it.
+// walDir may be empty.
+func InspectWALDir(walDir string) error {
+	if at := fileutil.MissingMount("/", walDir, fileutil.InFstab); walDir != "" && at != "" {
+		return fmt.Errorf("--wal-dir: no disk is mounted at %s: mount it, or remove it from /etc/fstab", at)
+	}
+	return nil
 }

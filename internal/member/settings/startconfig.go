@@ -256,7 +256,7 @@ func InspectForRestore(c Config) (*Start, error) {
 	if err := s.CompareInitialCluster(); err != nil {
 		return nil, err
 	}
-	if err := datadir.InspectForRestore(c.DataDir); err != nil {
+	if err := cmp.Or(datadir.InspectForRestore(c.DataDir), datadir.InspectWALDir(c.WALDir)); err != nil {
 		return nil, err
 	}
 	// An unfinished restore may have left an identity, which is replaced.
