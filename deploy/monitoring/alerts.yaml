@@ -231,7 +231,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The alarm CORRUPT is raised in {{ $labels.job }}'
-          description: Somebody raised it by hand; limpet never raises it by itself. Compare members with etcdctl endpoint hashkv --cluster.
+          description: >-
+            Writes are refused, because no majority of the members has the same data, or somebody raised the alarm
+            by hand. See limpet help card-died/members-with-different-data.
 
       - alert: LimpetProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job=~"limpet.*"}[15m]) > 5
