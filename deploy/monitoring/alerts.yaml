@@ -50,7 +50,7 @@ groups:
           description: >-
             The witness has not joined, is off or cut off, or cannot write to its disk. With two nodes, one more failure
             stops the cluster. See limpet status on the node, and limpet witness status on the witness. If you have
-            removed the witness for good, turn --expect-witness off.
+            removed the witness permanently, turn --expect-witness off.
 
       - alert: LimpetWitnessDiskChangesData
         expr: max by (job) (limpet_witness_damaged{job=~"limpet.*"}) == 1
@@ -150,7 +150,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} has corrupted or lost data {{ $value }} times: replace it'
           description: >-
-            A disk that has done so once will do it again, even if all is repaired now.
+            The disk is likely to corrupt data again, even if everything is repaired now.
             See limpet help card-died/a-card-that-changes-its-data.
 
       - alert: LimpetDamageNotRepaired
@@ -169,7 +169,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanize1024 }}B of changes wait for the database of {{ $labels.instance }}'
-          description: They are safe in the raft log, but the log cannot be trimmed, and writes slow down. The disk is too slow, or refuses writes.
+          description: >-
+            The disk is too slow, or refuses writes. The changes are safe in the raft log, but the log cannot be
+            trimmed, and writes slow down.
 
       - alert: LimpetRaftLogGrows
         expr: limpet_raft_log_bytes{job=~"limpet.*"} > 96 * 1024 * 1024
@@ -177,7 +179,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The raft log of {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B'
-          description: It is normally trimmed at --max-log-bytes, 64 MiB by default, so the database is behind. If you change that flag, adjust this rule.
+          description: >-
+            The log is normally trimmed at --max-log-bytes (64 MiB by default). It grows beyond that if writes to the
+            database lag. If you change that flag, adjust this rule.
 
       - alert: LimpetDatabaseNearQuota
         expr: |
@@ -188,7 +192,7 @@ groups:
           summary: 'The database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its quota'
           description: >-
             At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or raise
-            --quota-backend-bytes. limpet help schema has a query for what fills it.
+            --quota-backend-bytes. limpet help schema has a query that shows the size of each key prefix.
 
       - alert: LimpetClientsRefused
         expr: |
@@ -196,7 +200,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} refuses clients for lack of memory'
-          description: Give it more memory. Kubernetes needs a connection for each CRD. See limpet help memory.
+          description: Give this member more memory. Kubernetes opens a connection for each CRD. See limpet help memory.
 
       - alert: LimpetKeysNearMemory
         expr: |
@@ -224,7 +228,9 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The alarm NOSPACE is raised in {{ $labels.job }}: writes are refused'
-          description: Free space on the disk. At the quota, compact and defragment, then etcdctl alarm disarm. See limpet help disk-full.
+          description: >-
+            If a disk is full, free some space. If the database has reached its quota, run limpet compact. See limpet
+            help disk-full.
 
       - alert: LimpetCorruptAlarm
         expr: limpet_alarms{alarm="CORRUPT",job=~"limpet.*"} > 0
@@ -240,7 +246,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | humanize }} writes failed at {{ $labels.instance }} in 15 minutes'
-          description: There was no leader, or its disk or network stalled while they were under way.
+          description: >-
+            The cluster had no leader, or the leader's disk or network stalled during these writes.
 
       - alert: LimpetStrangersAtThePeerPort
         expr: increase(limpet_peer_rejected_connections_total{job=~"limpet.*",reason=~"certificate|plain|tls|refused"}[15m]) > 20
@@ -289,8 +296,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has written {{ $value | humanize1024 }}B/s of raft log for hours'
           description: >-
-            That is more than 17 GB a day, without the database. Something writes all the time;
-            etcd_mvcc_put_total says how often. See limpet help slow/sd-cards.
+            That is more than 17 GB a day, without the database. A client writes constantly; limpet wear shows
+            which keys. See limpet help slow/sd-cards.
 
       - alert: LimpetSnapshotsFail
         expr: max by (job) (limpet_finding{job=~"limpet.*",id="snapshot-failed"})
@@ -298,7 +305,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A member of {{ $labels.job }} has not been able to take or upload its snapshot for an hour'
-          description: No snapshot has the writes since the last one. limpet doctor has the reason; often a disk is full, or a bucket is unreachable. See limpet help snapshots.
+          description: >-
+            Recent writes are in no snapshot. Run limpet doctor for the reason; often a disk is full, or a bucket is
+            unreachable. See limpet help snapshots.
 
       # Only the member that ships knows exactly how far the backup is, so the smallest lag counts.
       - alert: LimpetBackupBehind
@@ -335,7 +344,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.job }} needs attention'
-          description: limpet doctor names the cause and the remedy; the metric limpet_finding has the kinds. See limpet help doctor.
+          description: >-
+            Run limpet doctor for the cause and the fix. The metric limpet_finding has the IDs of the findings. See
+            limpet help doctor.
 
       - alert: LimpetVersionsDiffer
         expr: count by (job) (count by (job, version) (limpet_build_info{job=~"limpet.*"})) > 1
