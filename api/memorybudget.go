@@ -96,8 +96,8 @@ func (c *reservation) tooLarge() error {
 
 // errMemoryTimeout means that there was no memory for a response within memoryTimeout.
 var errMemoryTimeout = status.Error(codes.ResourceExhausted,
-	"limpet: this member's memory for responses is full until clients have read other large responses; try again, "+
-		"ask for pages (etcdctl get --limit, clientv3 WithLimit with WithRange), or use RangeStream")
+	"limpet: other large responses use this member's memory; try again, ask for pages (etcdctl get --limit, "+
+		"clientv3 WithLimit with WithRange), or use RangeStream")
 
 // answerMemory reserves the memory for responses, and charges it to the client's connection or HTTP request.
 type answerMemory struct {

@@ -27,8 +27,8 @@ const (
 )
 
 // ErrFilesNeedKey refuses files in a backup that is not encrypted.
-var ErrFilesNeedKey = errors.New("--backup-include needs --backup-public-key, since such files are secrets: limpet " +
-	"backup key creates one")
+var ErrFilesNeedKey = errors.New("--backup-include needs --backup-public-key, " +
+	"since included files must be encrypted. To generate a key, run limpet backup key")
 
 // Bundle has files and the folders above them, by their absolute paths. It is stored as JSON, encrypted with age.
 type Bundle map[string]bundledFile

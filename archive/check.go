@@ -176,7 +176,7 @@ func (c *checkRun) list(ctx context.Context, line *Line) (needed, earlier []*obj
 	segments := t.ancestors(t[c.tip.head.id])
 	i := slices.Index(segments, first)
 	if i < 0 {
-		return nil, nil, line.damage(c.tip.head, "an object that it needs is missing or has a wrong size")
+		return nil, nil, line.damage(c.tip.head, "a file of the backup is missing or has the wrong size")
 	}
 	if isFirst {
 		earlier = segments[i:]

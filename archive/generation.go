@@ -55,11 +55,12 @@ const maxUnlisted = 3
 // startBase starts to ship a base that follows the head.
 func (w *lineWriter) startBase(ctx context.Context) error {
 	if w.unlisted >= maxUnlisted && time.Since(w.unlistedAt) < listEvery {
-		return fmt.Errorf("%s does not list what was written to it: "+
-			"stop any program that moves or changes its objects, and restart this member", w.cfg.Place)
+		return fmt.Errorf("%s does not list the files that were uploaded to it. "+
+			"Stop any program that moves or changes them, and restart this member", w.cfg.Place)
 	}
 	if w.damagedBases >= maxUnlisted && time.Since(w.unlistedAt) < listEvery {
-		return fmt.Errorf("%s does not return what was written to it: replace its disk, and restart this member", w.cfg.Place)
+		return fmt.Errorf("%s returns different data than was uploaded to it. Replace its disk, "+
+			"and restart this member", w.cfg.Place)
 	}
 	s, line, head, use := w.Shipper, w.line, w.head, w.folder
 	w.base = startJob(ctx, func(ctx context.Context, j *job) error {

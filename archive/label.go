@@ -66,7 +66,8 @@ func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
 func (w *lineWriter) updateLabel(ctx context.Context) {
 	warning := ""
 	if err := w.putLabel(ctx); err != nil {
-		warning = "the backup may lack the cluster's name, and a second writer may go unnoticed: " + err.Error()
+		warning = "cannot update the backup's label, " +
+			"which has the cluster's name and helps to detect a cloned disk: " + err.Error()
 	}
 	w.hasPutLabel = warning == ""
 	w.warn(warnLabel, warning)

@@ -75,8 +75,8 @@ func (s *Shipper) Compare(ctx context.Context) error {
 // this cluster.
 func (s *Shipper) Accept() error {
 	if s.Lineage().Left == "" {
-		return errors.New("nothing to accept: this member has neither the finding data-older nor second-writer; run " +
-			"the command on the node that limpet doctor names")
+		return errors.New("nothing to accept on this member: " +
+			"run the command on the node for which limpet doctor reports data-older or second-writer")
 	}
 	defer s.locked(func() { s.stale = true }) // the next list notes From in the place
 	return s.changeLineage(func(l *Lineage) {

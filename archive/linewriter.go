@@ -278,7 +278,7 @@ func (w *lineWriter) beginAnew(ctx context.Context) error {
 	end, _ := w.journal.End()
 	err := w.begin(ctx, generation, objectID{}, end)
 	if err == nil && before != nil {
-		w.cfg.Logger.Warn("revisions were compacted before they were in the backup, and cannot be restored; "+
+		w.cfg.Logger.Warn("some revisions were compacted before they were backed up, so they cannot be restored; "+
 			"uploading a new full backup",
 			"from", before.end.Rev+1, "to", w.cfg.Store.Floor()-1)
 	}

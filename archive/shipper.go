@@ -172,7 +172,8 @@ func (s *Shipper) State() State {
 		st.Warning = s.settingsWarning
 	}
 	if s.cfg.WantsFiles && time.Since(s.filesAt) > filesDue {
-		st.Warning = "the --backup-include files have not arrived: run limpet backup send-files as root to see why"
+		st.Warning = "the --backup-include files are not backed up yet: to see why, " +
+			"run limpet backup send-files as root"
 	}
 	return st
 }
@@ -217,8 +218,8 @@ func (s *Shipper) Run(ctx context.Context) {
 	defer cancel()
 	if s.State().Shipping {
 		if err := w.last(stopping); err != nil {
-			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member or the "+
-				"next start uploads them", "error", err)
+			s.cfg.Logger.Warn("the newest changes are not in the backup yet; another member will upload them, "+
+				"or this member after its next start", "error", err)
 		}
 	}
 }

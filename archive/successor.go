@@ -21,7 +21,7 @@ import (
 // be wrong.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
-var ErrNoSuccessor = errors.New("none of them is the successor of all the others")
+var ErrNoSuccessor = errors.New("limpet cannot tell which one is current")
 
 // replacedPath returns the name of the note: a JSON object with the highest revision of each line, by its name.
 func replacedPath(line lineName) string { return line.folder() + "/replaces.json" }

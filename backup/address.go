@@ -125,8 +125,8 @@ func parseBucket(place string) (a bucketAddress, err error) {
 		field := fields[name]
 		switch {
 		case field == nil:
-			return a, errors.New("a bucket URL accepts only endpoint=, region= and lookup=, joined by &; give the " +
-				"keys with --s3-access-key and --s3-secret-key-file")
+			return a, errors.New("a bucket URL accepts only the parameters endpoint=, region= and lookup=, " +
+				"joined by &. Pass credentials with --s3-access-key and --s3-secret-key-file")
 		case *field != "":
 			return a, fmt.Errorf("the bucket URL has %s= twice; give one", name)
 		case err != nil || value == "":

@@ -27,8 +27,8 @@ func (b *Bucket) Advice(ctx context.Context) string {
 	if err != nil || !versioning.Enabled() || b.expiresVersions(ctx) {
 		return ""
 	}
-	return fmt.Sprintf("old versions pile up in %s, since the bucket has versioning and keeps what limpet removes: "+
-		"add a lifecycle rule that expires noncurrent versions, or suspend versioning", b)
+	return fmt.Sprintf("old versions pile up in %s, since the bucket's versioning keeps deleted objects. "+
+		"Add a lifecycle rule that expires noncurrent versions, or suspend versioning", b)
 }
 
 // expiresVersions reports whether a lifecycle rule removes the old versions in the folder. If the rules cannot be

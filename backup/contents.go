@@ -261,7 +261,8 @@ func (c *Contents) checkHash(in io.Reader, sum hash.Hash) error {
 		return err
 	}
 	if !bytes.Equal(want, sum.Sum(nil)) {
-		return damagedf("its hash is %s, but the hash saved with it is %x: some of its bytes have changed", c.SHA256, want)
+		return damagedf("its hash is %s, but the hash saved with it is %x: the file has changed since it was saved",
+			c.SHA256, want)
 	}
 	return nil
 }

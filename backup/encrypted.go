@@ -121,8 +121,8 @@ func isEncrypted(in io.ReaderAt) bool {
 // readLabel checks the hash of an encrypted snapshot of size bytes, and returns its label.
 func readLabel(ctx context.Context, in io.ReaderAt, size int64, progress Progress) (l label, err error) {
 	if size < pageBytes || size%pageBytes != hashBytes {
-		return l, damagedf("it is encrypted, and has no hash at its end: it is truncated; if you have encrypted it " +
-			"with age yourself, decrypt it first")
+		return l, damagedf("the encrypted file is truncated, since it has no hash at its end. " +
+			"If you encrypted it with age yourself, decrypt it first")
 	}
 	whole := io.NewSectionReader(in, 0, size)
 	if err := new(Contents).copyDatabase(ctx, whole, size, io.Discard, progress); err != nil {

@@ -112,7 +112,7 @@ func TestKeeperEncryptsUploads(t *testing.T) {
 	if err := os.WriteFile(newest(t, k.bucket.Dir), encrypted(t, nil, public), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := k.once(); err == nil || !strings.Contains(err.Error(), "not this member's") {
+	if err := k.once(); err == nil || !strings.Contains(err.Error(), "not uploaded by this member") {
 		t.Errorf("with another snapshot of that name: got %v", err)
 	}
 

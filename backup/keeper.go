@@ -349,8 +349,8 @@ func KeepIn(ctx context.Context, d Dir, t *Taken, series string, now time.Time) 
 func (k *Keeper) prune(ctx context.Context, p Place, series string) error {
 	removed, damaged, err := Prune(ctx, p, series, k.cfg.Retention)
 	for _, s := range damaged {
-		k.cfg.Logger.Error("a snapshot has become corrupt since it was taken; the disk may be failing: check the "+
-			"snapshot with limpet snapshot status, then delete it", "file", s.Location)
+		k.cfg.Logger.Error("a stored snapshot has become corrupt, so the disk may be failing. "+
+			"Check the snapshot with limpet snapshot status, then delete it", "file", s.Location)
 	}
 	if len(removed) > 0 {
 		k.cfg.Logger.Debug("removed older snapshots", "number", len(removed), "place", p.String())
@@ -380,7 +380,9 @@ func (k *Keeper) upload(ctx context.Context, state seriesState, use keyUse) (upl
 		// and must stay.
 		stored = all[i]
 		if err := k.compareUpload(ctx, state, stored); err != nil {
-			return false, fmt.Errorf("%s already exists and is not this member's: if another cluster has a member of the same name, give each cluster its own --s3-folder: %w", all[i].Location, err)
+			return false, fmt.Errorf("%s already exists, and was not uploaded by this member. "+
+				"If another cluster has a member of the same name, give each cluster its own --s3-folder: %w",
+				all[i].Location, err)
 		}
 	} else if stored, err = k.uploadCopy(ctx, state, use); err != nil {
 		return false, err

@@ -326,7 +326,8 @@ func TestUploadReadBack(t *testing.T) {
 	if err := os.WriteFile(k.bucket.File(n.Snapshot.Name), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.upload(t.Context(), n, keyUse{}); err == nil || !strings.Contains(err.Error(), "is not this member's") || len(k.names(k.bucket)) != 1 {
+	_, err := k.upload(t.Context(), n, keyUse{})
+	if err == nil || !strings.Contains(err.Error(), "not uploaded by this member") || len(k.names(k.bucket)) != 1 {
 		t.Errorf("another is there: %v", err)
 	}
 }

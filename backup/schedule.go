@@ -48,7 +48,8 @@ func ParseSchedule(text string) (Schedule, error) {
 		return nil, fmt.Errorf("--snapshot-schedule is %q, a date that never occurs", text)
 	}
 	if every, ok := s.(cron.ConstantDelaySchedule); ok && every.Delay < minInterval { // all other schedules have a resolution of a minute
-		return nil, fmt.Errorf("--snapshot-schedule is %q, but at most once a minute is allowed: each snapshot reads and writes all data, so every few hours is usual", text)
+		return nil, fmt.Errorf("--snapshot-schedule is %q, but at most once a minute is allowed. "+
+			"Each snapshot copies all data, so an interval of a few hours is typical", text)
 	}
 	return s, nil
 }

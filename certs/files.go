@@ -89,8 +89,8 @@ func readCRL(file string) (map[string]bool, error) {
 }
 
 // errMemberUsages says that a new certificate is needed, since its usages cannot be changed.
-var errMemberUsages = errors.New("its extended key usages do not allow both server and client authentication, " +
-	"which a member needs: get a certificate with both usages, or without extended key usages")
+var errMemberUsages = errors.New("its extended key usages do not allow both server and client authentication. " +
+	"Use a certificate that allows both, or that has no extended key usages")
 
 // allowsBothUsages reports whether both sides of a connection may present the certificate.
 func allowsBothUsages(c *x509.Certificate) bool {

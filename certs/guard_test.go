@@ -282,7 +282,7 @@ func TestCallerCertificate(t *testing.T) {
 }
 
 // TestFilesChange checks that replaced files are used from the next handshake on. If a file is damaged, its last
-// good content stays in use, and the error is logged once.
+// good content keeps using, and the error is logged once.
 func TestFilesChange(t *testing.T) {
 	ca, next := certtest.NewCA(t, "ours"), certtest.NewCA(t, "next")
 	server := ca.Issue(certtest.Leaf{CN: "old", Names: []string{"127.0.0.1"}})
@@ -308,7 +308,7 @@ func TestFilesChange(t *testing.T) {
 	for range 3 {
 		want("old", ca, alice, true)
 	}
-	if n := log.count("stays in use"); n != 1 {
+	if n := log.count("keeps using"); n != 1 {
 		t.Errorf("the error of a damaged file was logged %d times, want once", n)
 	}
 	next.Issue(certtest.Leaf{CN: "new", Names: []string{"127.0.0.1"}}).Copy(t, server)

@@ -78,7 +78,8 @@ func (w *watchedFiles[T]) logChange(was, now error) {
 	case now == nil:
 		w.log.Info("read changed TLS files", "files", files)
 	case was == nil || was.Error() != now.Error():
-		w.log.Warn("changed TLS files cannot be read; their last good content stays in use", "files", files, "error", now)
+		w.log.Warn("changed TLS files cannot be read; limpet keeps using the previous files",
+			"files", files, "error", now)
 	}
 }
 

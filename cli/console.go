@@ -156,7 +156,7 @@ func (way *consoleWay) print(w io.Writer) error {
 	} else {
 		site, _, _ := strings.Cut(way.URL, ops.ConsolePath)
 		fmt.Fprintf(&text, "\nOr open %s and type the code %s.\n", site, way.Code)
-		fmt.Fprintf(&text, "It is valid for one login within %.0f minutes, and shows all keys and Secrets.\n",
+		fmt.Fprintf(&text, "The code works once, within %.0f minutes. The login can read all keys and Secrets.\n",
 			console.CodeLife.Minutes())
 	}
 	if way.Fingerprint != "" {

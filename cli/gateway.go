@@ -62,7 +62,8 @@ func gatewayStartCommand() *cli.Command {
 			&cli.StringFlag{Name: "discovery-srv-name", Usage: "suffix of the SRV record names: _etcd-client-ssl-NAME"},
 			&cli.BoolFlag{Name: "insecure-discovery",
 				Usage: "also use discovered members that have no TLS, or no certificate for the domain"},
-			&cli.StringFlag{Name: "trusted-ca-file", Usage: "CAs of discovered members, PEM (default: the system's)"},
+			&cli.StringFlag{Name: "trusted-ca-file", Usage: "PEM file with the CA certificates that verify " +
+				"discovered members (default: the system's CAs)"},
 			&cli.DurationFlag{Name: "retry-delay", Usage: "delay before retrying a failed member", Value: time.Minute},
 		},
 		Action: startGateway,
@@ -179,8 +180,9 @@ func checkEndpoints(ctx context.Context, log *slog.Logger, listen string, endpoi
 			return fmt.Errorf("the endpoint %s is the gateway itself, which listens on %s: give the address of a member, or another --listen-addr", e, listen)
 		}
 		if open && slices.ContainsFunc(ips, isLoopbackIP) {
-			log.Warn("this member treats remote clients of the gateway as local, and serves them its pages under "+
-				"/debug/; let the gateway listen on localhost, or run it on another machine", "endpoint", e.String())
+			log.Warn("remote clients can read this member's /debug/ pages through the gateway, "+
+				"since they appear to be local. Let the gateway listen on localhost, or run it on another machine",
+				"endpoint", e.String())
 		}
 	}
 	return nil

@@ -37,8 +37,10 @@ func memberCommand() *cli.Command {
 		Subcommands: []*cli.Command{
 			memberSubcommand("list", "", "show the members", memberList, printer.OutputFlag()),
 			memberSubcommand("add", "NAME", "add a member that you then start with etcd's flags", memberAdd,
-				&cli.StringFlag{Name: "peer-urls", Usage: "its peer URLs; comma-separated", Required: true},
-				&cli.BoolFlag{Name: "learner", Usage: "add it without a vote, until it is promoted"}),
+				&cli.StringFlag{Name: "peer-urls", Usage: "comma-separated peer URLs of the new member",
+					Required: true},
+				&cli.BoolFlag{Name: "learner", Usage: "add the member as a learner, " +
+					"which has no vote until it is promoted"}),
 			memberSubcommand("remove", "MEMBER", "remove a member permanently; the member stops", memberRemove),
 			memberSubcommand("promote", "MEMBER", "promote a learner to a voter", memberPromote),
 			leaveCommand(),
@@ -85,8 +87,8 @@ func memberList(ctx context.Context, c *cli.Context, client *clientv3.Client) er
 	if errors.Is(err, context.DeadlineExceeded) {
 		// Without a leader, this list is not confirmed, but operators need it then.
 		if resp, err = client.MemberList(ctx, clientv3.WithSerializable()); err == nil {
-			_, _ = fmt.Fprintln(c.App.ErrWriter, "limpet: this list may be stale, since no leader confirmed it; "+
-				"it is from the first endpoint that answered")
+			_, _ = fmt.Fprintln(c.App.ErrWriter, "limpet: this list may be stale, since no leader confirmed it. "+
+				"It is from the first endpoint that answered")
 		}
 	}
 	if err != nil {

@@ -46,7 +46,8 @@ func rejoinCommand() *cli.Command {
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cluster", Usage: "`ID` of the cluster to join (default: the one with a leader)"},
 			&cli.StringFlag{Name: "cluster-name", EnvVars: serverflags.EnvVars("cluster-name"),
-				Usage: "as for limpet server; needed only for a stopped member that is not installed"},
+				Usage: "the member's --cluster-name; needed only if the member is stopped, " +
+					"and is not installed as a service"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 			printer.OutputFlag(),
 		},
@@ -234,7 +235,8 @@ func keepCommand() *cli.Command {
 			if err := admin.Keep(c.Context); err != nil {
 				return err
 			}
-			_, err = fmt.Fprintln(c.App.Writer, "this member starts with its own data; it serves once it has a quorum")
+			_, err = fmt.Fprintln(c.App.Writer, "this member keeps its own data, "+
+				"and serves clients once it has a quorum")
 			return err
 		}),
 	}

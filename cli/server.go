@@ -153,10 +153,10 @@ func (r *memberRunner) run() error {
 			case errors.Is(err, cluster.ErrJoinOther), errors.Is(err, server.ErrRejoin):
 				r.log.Info(err.Error())
 			case errors.Is(err, server.ErrRebuilt):
-				r.log.Info("starting again with the data of another member")
+				r.log.Info("restarting with the data of another member")
 			case errors.Is(err, server.ErrAdoptAtStart):
-				r.log.Info("starting again with the leader's database: " +
-					"there is not enough memory for both its keys and the old keys")
+				r.log.Info("restarting to load the leader's database, " +
+					"since the new and the old keys do not fit into memory together")
 			default:
 				r.log.Error("stopping: the member cannot continue", "error", err)
 			}
@@ -197,7 +197,8 @@ func (r *memberRunner) reload(s *server.Server) {
 		err = errors.Join(err, fileErr)
 	}
 	if err != nil {
-		r.log.Error("reload failed in part; the parts that failed keep their old settings", "error", err)
+		r.log.Error("reload failed in part; the settings that could not be reloaded keep their old values",
+			"error", err)
 		return
 	}
 	r.log.Info("reloaded the TLS files, and the log level from the configuration file; "+

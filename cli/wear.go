@@ -25,8 +25,9 @@ const minEndurance = 1e9
 
 func wearCommand() *cli.Command {
 	endurance := &cli.GenericFlag{
-		Name:  "endurance",
-		Usage: "remaining write endurance in bytes; for a known SD card or eMMC, estimated from its size",
+		Name: "endurance",
+		Usage: "how many more bytes the disk can write in its life; for an SD card or eMMC, " +
+			"limpet estimates this from its size",
 		Value: &cmdline.Amount{Count: wear.DefaultEndurance}, DefaultText: "32TB",
 	}
 	return &cli.Command{

@@ -31,8 +31,8 @@ func witnessInviteCommand() *cli.Command {
 			"If the witness cannot reach the nodes, start their members with --witness-address.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "boards", Usage: "where the witness reaches the nodes' peer ports, " +
-				"as HOST or HOST:PORT; comma-separated (default: their addresses)"},
+			&cli.StringFlag{Name: "boards", Usage: "comma-separated addresses at which the witness can reach the " +
+				"nodes, as HOST or HOST:PORT (default: the nodes' own addresses)"},
 			&cli.StringFlag{Name: "token-file",
 				Usage: "file with the cluster's token; with --boards, no running member is needed"},
 			&cli.StringFlag{Name: "check", Usage: "only check that this file is an invite"},

@@ -60,7 +60,7 @@ func (a *autopilot) takeStep(ctx context.Context, n *raftfsm.Node) {
 func (a *autopilot) proposeCluster(ctx context.Context, n *raftfsm.Node) {
 	_, err := n.Propose(ctx, &txn.Found{Cluster: a.self.Identity().Cluster, Members: a.firstMembers(n.Servers())})
 	if err != nil && !errors.Is(err, txn.ErrFounded) {
-		a.self.log.Debug("the cluster could not be founded yet", "error", err)
+		a.self.log.Debug("the cluster could not be bootstrapped yet", "error", err)
 		return
 	}
 	a.self.Wake()

@@ -172,7 +172,7 @@ func (r *reconciler) reportSelf(ctx context.Context, n *raftfsm.Node) {
 	// there are members of older versions. Then only an update between here and the proposal can be
 	// lost.
 	if err := n.ReadIndex(rctx); err != nil {
-		r.self.log.Debug("this member is not up to date yet, and does not report itself", "error", err)
+		r.self.log.Debug("this member is not up to date yet, so it does not publish its name and URLs", "error", err)
 		return
 	}
 	record := r.pendingReport(n)
@@ -180,7 +180,7 @@ func (r *reconciler) reportSelf(ctx context.Context, n *raftfsm.Node) {
 		return
 	}
 	if _, err := n.Propose(rctx, record); err != nil {
-		r.self.log.Debug("this member could not report itself", "error", err)
+		r.self.log.Debug("this member could not publish its name and URLs", "error", err)
 	}
 }
 
@@ -192,7 +192,7 @@ func (r *reconciler) saveAdvertisedURLs(n *raftfsm.Node) {
 	}
 	err := r.self.changeIdentity(func(id *Identity) error { id.AdvertisedURLs = r.self.advertisedURLs(); return nil })
 	if err != nil {
-		r.self.log.Debug("the peer URLs of this member could not be noted; trying again", "error", err)
+		r.self.log.Debug("the peer URLs of this member could not be saved; trying again", "error", err)
 	}
 }
 

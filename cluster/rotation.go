@@ -131,7 +131,7 @@ func (r *tokenRotation) dropUnused(n *raftfsm.Node, rotation txn.Rotation) error
 			return err
 		}
 		if fp != rotation.From {
-			r.self.log.Info("a token that was made and never used is not trusted any more", "token", fp)
+			r.self.log.Info("an unused token from an earlier rotation is no longer trusted", "token", fp)
 		}
 	}
 	return nil

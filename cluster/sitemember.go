@@ -91,7 +91,7 @@ func (l *localMember) saveNote(n site.Note) {
 		return
 	}
 	if err := n.Save(l.cfg.Site.NoteFile); err != nil {
-		l.log.Info("this machine cannot remember its cluster outside the data directory: give it --join, "+
-			"so that it does not start a new cluster if that directory is lost", "error", err)
+		l.log.Info("cannot save the list of members outside the data directory. Set --join, "+
+			"or this member may start a new cluster if it loses that directory", "error", err)
 	}
 }

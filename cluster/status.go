@@ -217,7 +217,7 @@ func (s *statusReporter) addRoutes(r *Report) {
 		case !m.Answers || m.IsWitness() || len(r.Plain) > 0:
 		case m.CallsIn && len(r.Members) > 2:
 			const text = "%s advertises %s, but is not reachable there, so only its outgoing connections work. " +
-				"It cannot talk to a member with the same problem. %s"
+				"Two members with this problem cannot reach each other. %s"
 			report.Warn(r, finding.NotCallable, fmt.Sprintf(text, m.Name, advertised, remedy))
 		}
 	}

@@ -259,8 +259,8 @@ func (e *etcdFile) checkLog(index uint64) error {
 	switch last := max(log.last, log.commit); {
 	case isSnapshot:
 	case log.dir == "":
-		e.notes = append(e.notes, "the newest changes may be missing: they may be only in the member's log, and "+
-			"there is no log next to this file; a snapshot (etcdctl snapshot save) has all changes")
+		e.notes = append(e.notes, "the newest changes may be missing, since etcd's write-ahead log was not found "+
+			"next to this file. To get all changes, import a snapshot from etcdctl snapshot save")
 	case minor < 5 && log.lastWrite > index: // it stores the index only with a change
 		return fmt.Errorf("%w: the last write in the log in %s is either missing from %s or changed nothing, and "+
 			"etcd 3.%d does not record which: start that etcd, and import from its --endpoints",

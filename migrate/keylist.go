@@ -50,8 +50,8 @@ func ListKeys(ctx context.Context, client *clientv3.Client, file string, progres
 	if err != nil {
 		return nil, err
 	}
-	l := &keyList{file: f, ttls: make(map[int64]int64), notes: []string{"the server does not support snapshots: " +
-		"imported the keys that it lists, without history, users and roles; TTLs restart at their full length"}}
+	l := &keyList{file: f, ttls: make(map[int64]int64), notes: []string{"the server does not support snapshots, " +
+		"so only its current keys were imported, without history, users or roles. TTLs restart at their full length"}}
 	if err := l.fetch(ctx, client, progress); err != nil {
 		return nil, errors.Join(fmt.Errorf("list the keys: %w", err), l.Close())
 	}

@@ -256,7 +256,8 @@ func (f *fsm) Restore(io.ReadCloser) error {
 		f.cfg.OnJump()
 	}
 	f.announce(effects)
-	f.cfg.Logger.Info("adopted the database of the leader: its log no longer had all entries that this member needs",
+	f.cfg.Logger.Info("adopted the database of the leader, "+
+		"since this member was too far behind to catch up from the log",
 		"revision", f.store.Rev(), "index", f.store.Applied(), "took", time.Since(began))
 	return nil
 }

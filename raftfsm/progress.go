@@ -83,7 +83,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 	case n.role.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
 		return e.commits.At(committed), "this member commits no entries"
 	case !n.role.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
-		return max(time.Since(began), 1), "this member was elected, and does not begin to serve"
+		return max(time.Since(began), 1), "this member was elected, but has not started to serve"
 	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.role.otherVoters()) > 1: // a third has it
 		return time.Since(*opening), "this member cannot send its database"
 	case !e.quorumCanFollow(0, isAsked):

@@ -192,7 +192,7 @@ func (s *Scrubber) handleDifference(ctx context.Context, v result) (done bool, e
 		err := s.Members.Alarm(ctx, v.different)
 		return err == nil, err
 	default:
-		s.Logger.Error("a member cannot read a part of its data: its own log says whether it finds a good copy",
+		s.Logger.Error("a member cannot read a part of its data; see that member's log for the state of the repair",
 			"member", formatIDs(v.unreadable))
 		return true, nil
 	}

@@ -84,7 +84,8 @@ func confineBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		isConsole := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path+"/", ops.ConsolePath)
 		if !isConsole && r.TLS != nil && slices.ContainsFunc(r.TLS.PeerCertificates, trust.IsForBrowser) {
-			http.Error(w, "limpet: a certificate that was made with --browser is valid only for the console, at "+ops.ConsolePath, http.StatusForbidden)
+			http.Error(w, "limpet: a certificate that was issued with --browser is valid only for the "+
+				"console, at "+ops.ConsolePath, http.StatusForbidden)
 			return
 		}
 		next.ServeHTTP(w, r)

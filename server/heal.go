@@ -33,7 +33,7 @@ const lookAgainPause = 10 * time.Second
 const maxImagesForValues = 3
 
 // errStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
-var errStartAgain = errors.New("this member must start again to repair its database")
+var errStartAgain = errors.New("this member must restart to repair its database")
 
 // onBroken stops a member whose raft node cannot go on. After damage it starts again, and healAtStart meets the same.
 func (e *environment) onBroken(err error) {
@@ -223,7 +223,7 @@ func (p *peering) makeRoomForImage(disks *diskspace.Monitor, mayRemove bool, rec
 	if err := receive(io.Discard); err != nil {
 		return err
 	}
-	p.log.Warn("removing the damaged database, since there is no room to keep it beside the good one", "file", file)
+	p.log.Warn("removing the damaged database, since the disk has no space for both it and the good copy", "file", file)
 	// After a crash, the start finds an empty database. That gets the entries from the log, or an image.
 	for _, suffix := range []string{"-wal", ""} {
 		if err := os.Truncate(file+suffix, 0); err != nil && !errors.Is(err, os.ErrNotExist) {

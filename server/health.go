@@ -163,8 +163,7 @@ func (h *healthReader) hasSnapshotElsewhere() (bool, finding.List) {
 	return place == disks.Elsewhere, nil
 }
 
-const unknownDiskText = "may share a disk with the data, " +
-	"since one of the two directories could not be traced to a device"
+const unknownDiskText = "may share a disk with the data: limpet cannot identify the disk of one of the two directories"
 
 // unknownDiskKind is a warning for copies in a container's own files, or in a root that may be in memory.
 func unknownDiskKind(folder string) finding.Kind {

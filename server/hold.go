@@ -24,7 +24,8 @@ func (r *replica) setHoldLimit(limit time.Duration) {
 	switch {
 	case r.wear.SetHoldLimit(limit) == limit:
 	case limit > 0:
-		r.log.Info("renewals of Kubernetes Leases wait for other writes, to share a sync", "at-most", limit)
+		r.log.Info("renewals of Kubernetes Leases wait for other writes, so that they share one disk sync",
+			"at-most", limit)
 	default:
 		r.log.Info("renewals of Kubernetes Leases no longer wait for other writes")
 	}

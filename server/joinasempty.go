@@ -19,7 +19,7 @@ type joinAsEmptyError struct {
 
 // Error implements error.
 func (e *joinAsEmptyError) Error() string {
-	return fmt.Sprintf("this member must join its cluster again as an empty one: %v", e.cause)
+	return fmt.Sprintf("this member must join its cluster again without data: %v", e.cause)
 }
 
 // joinAsEmpty is for a member that has lost its identity, or its term and vote, and so must not vote with its ID
@@ -52,6 +52,6 @@ func (e *joinAsEmptyError) prepare(dataDir string, log *slog.Logger) bool {
 		log.Error("the damaged data cannot be set aside", "error", err)
 		return false
 	}
-	log.Warn("this member joins its cluster again as an empty one; its old data is kept", "folder", folder)
+	log.Warn("this member joins its cluster again without data; its old data is kept", "folder", folder)
 	return true
 }

@@ -261,7 +261,7 @@ func (p *dirPreparer) takeSecrets(ctx context.Context, line *archive.Line, cfg *
 	case old.Token != "":
 		cfg.Token = old.Token
 	default:
-		p.log.Warn("the backup has no token, so this member makes a new one, and clients need new certificates; " +
+		p.log.Warn("the backup has no token, so this member generates a new one, and clients need new certificates; " +
 			"only an encrypted backup has the token")
 	}
 	return nil

@@ -112,7 +112,7 @@ func (s *Server) listen(context.Context) (err error) {
 			"folder", s.cfg.DataDir)
 	}
 	if stray := datadir.StrayFiles(s.cfg.DataDir); len(stray) > 0 {
-		s.log.Warn("the new data directory has files that are not limpet's; they are left alone: check --data-dir",
+		s.log.Warn("the new data directory has files that are not limpet's. limpet ignores them, but check --data-dir",
 			"folder", s.cfg.DataDir, "file", stray[0], "files", len(stray))
 	}
 	s.cfg = settings.Inspect(s.cfg.Config) // forceNewCluster may have changed the directory

@@ -72,7 +72,7 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 		return false
 	}
 	if errors.Is(err, cluster.ErrJoinOther) {
-		log.Info("starting again as a new member of the other cluster")
+		log.Info("restarting as a new member of the other cluster")
 		return true
 	}
 	log.Warn("the cluster was recovered without this member: it joins again as a new one; its old data is kept", "folder", folder)

@@ -22,7 +22,8 @@ func logLimitWarnings(c *settings.Start, log *finding.Log) {
 			"given", cost, "min", login.MinCost, "max", login.MaxCost, "used", login.DefaultCost)
 	}
 	if c.QuotaBytes > maxAdvisedQuota {
-		log.Warn("--quota-backend-bytes is above what etcd advises: restarts and new members take long",
+		log.Warn("--quota-backend-bytes is above what etcd advises: with a database of that size, "+
+			"restarts and joins are slow",
 			"given", c.QuotaBytes, "advised", int64(maxAdvisedQuota))
 	}
 }
@@ -61,7 +62,7 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 			continue
 		}
 		if given {
-			log.Warn("clients need no TLS at this URL, which is http", "url", text)
+			log.Warn("clients need no TLS at this URL, since it begins with http", "url", text)
 		}
 		if !settings.IsLoopback(u.Host) {
 			log.Raise(finding.PlainClients.For(text),
@@ -108,8 +109,8 @@ func warnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
 	}
 	for _, flag := range c.Chosen {
 		if strings.HasSuffix(flag, "peer-urls") {
-			log.Warn("this value is ignored, as it was by the limpet that created this member: "+
-				"the member listens on all interfaces. To use the value, write https instead of http",
+			log.Warn("this value is ignored for compatibility with the release that created this member, "+
+				"so the member listens on all interfaces. To apply the value, write https instead of http",
 				"flag", "--"+flag)
 		}
 	}
@@ -127,7 +128,7 @@ func warnOfPair(c *settings.Start, log *finding.Log) {
 // cluster. It starts all the same, since its data directory has the members.
 func logInitialCluster(c *settings.Start, log *finding.Log) {
 	if err := c.CompareInitialCluster(); err != nil {
-		log.Info("--initial-cluster differs from the member list in the data directory; "+
-			"it is only used as extra addresses for finding those members", "difference", err)
+		log.Info("--initial-cluster differs from the member list in the data directory; the stored list applies, "+
+			"and the flag only adds addresses to try", "difference", err)
 	}
 }

@@ -272,7 +272,7 @@ func testWitnessDuringARotation(t *testing.T) {
 	})
 	w.Close()
 	p.awaitVote(p.startWitness(cfg)) // with the old invite, as a service would
-	p.awaitWaiting(p.startWitness(p.witnessConfig("late", tokenA)), "make a new invite")
+	p.awaitWaiting(p.startWitness(p.witnessConfig("late", tokenA)), "create a new invite")
 
 	p.b.stop()
 	p.a.putAfterElection("k", "with the new token")

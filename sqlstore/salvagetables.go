@@ -170,7 +170,7 @@ func (r *Remains) readRows(f *pages.File, sum int64) {
 	if r.hasChecksums && (r.rows.sum() != sum || !r.isStoredSum(sum)) {
 		damage = r.walkRows(f, true)
 		if len(damage) == 0 && r.hasPosition {
-			damage = []error{damagef("rows are missing, or deleted ones have come back")}
+			damage = []error{damagef("rows are missing, or deleted rows have reappeared")}
 		}
 	}
 	for _, err := range damage {
@@ -293,7 +293,7 @@ func (r *Remains) readRecords(f pages.File, sum int64) {
 	if r.hasChecksums && (r.records.sum() != sum || !r.isStoredSum(sum)) {
 		damage = r.walkRecords(f, true)
 		if len(damage) == 0 && r.hasPosition {
-			damage = []error{damagef("records are missing, or old ones have come back")}
+			damage = []error{damagef("records are missing, or old records have reappeared")}
 		}
 	}
 	for _, err := range damage {

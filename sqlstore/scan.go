@@ -136,7 +136,7 @@ func scanAllRows(ctx context.Context, c *conn, at position, d depth, fn func(*st
 // checkRowsSum compares the sum of all rows of a file with that in its position.
 func (c *conn) checkRowsSum(sum int64, at position) error {
 	if c.hasChecksums && sum != at.rowsSum {
-		return damagef("rows are missing, or deleted ones have come back")
+		return damagef("rows are missing, or deleted rows have reappeared")
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func scanAllRecords(c *conn, at position, fn func(kind, name string, data []byte
 		return fn(r.Kind, r.Name, r.Data)
 	})
 	if err == nil && c.hasChecksums && sum != at.recordsSum {
-		return damagef("records are missing, or old ones have come back")
+		return damagef("records are missing, or old records have reappeared")
 	}
 	return err
 }

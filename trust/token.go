@@ -25,12 +25,14 @@ func ParseToken(s string) (Token, error) {
 	secret, err := hex.DecodeString(s)
 	switch n := len(s); { // do not return errors of hex, which have a part of the token
 	case err != nil && !errors.Is(err, hex.ErrLength):
-		return Token{}, fmt.Errorf("the token is not hexadecimal, want at least %d of the digits 0-9 and a-f; make one with: limpet token generate", minTokenBits/4)
+		return Token{}, fmt.Errorf("the token is not hexadecimal, want at least %d of the digits 0-9 and a-f; "+
+			"create one with: limpet token generate", minTokenBits/4)
 	case n < minTokenBits/4:
-		return Token{}, fmt.Errorf("the token is too short: it has %d hexadecimal digits (%d bits), want at least %d; make one with: limpet token generate", n, 4*n, minTokenBits/4)
+		return Token{}, fmt.Errorf("the token is too short: it has %d hexadecimal digits (%d bits), "+
+			"want at least %d; create one with: limpet token generate", n, 4*n, minTokenBits/4)
 	case err != nil:
 		return Token{}, fmt.Errorf("the token has %d hexadecimal digits, want an even number: "+
-			"a digit is missing or extra; make a token with: limpet token generate", n)
+			"a digit is missing or extra; create a token with: limpet token generate", n)
 	}
 	return Token{secret}, nil
 }

@@ -16,8 +16,8 @@ var (
 	// ErrEmptySpan means that the range of a watcher has no keys.
 	ErrEmptySpan = errors.New("watch: watcher range is empty")
 	// ErrTooMany means that there is no memory for another watcher on this stream.
-	ErrTooMany = errors.New("limpet: this member has no memory for more watchers; " +
-		"cancel some, watch a prefix in place of many keys, or give the member more memory")
+	ErrTooMany = errors.New("limpet: this member has no memory for more watchers; cancel some, " +
+		"watch a prefix instead of many keys, or give the member more memory")
 	// ErrClosed means that the stream was closed.
 	ErrClosed = errors.New("watch: stream is closed")
 )

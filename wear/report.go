@@ -227,7 +227,8 @@ func (r *Report) WastesJournal() bool { return slices.Contains(r.Findings, lazyt
 func (r *Report) findings(lacksLazytime bool) []string {
 	out := []string{}
 	if r.Seconds < time.Hour.Seconds() {
-		out = append(out, "This member has run for less than an hour, so a whole day may look very different.")
+		out = append(out, "This member has run for less than an hour, "+
+			"so the figures for a day are only a rough estimate.")
 	}
 	if r.Total.SyncsPerDay > 0 && r.Holding.SyncsPerDay >= r.Total.SyncsPerDay/100 {
 		out = append(out, r.Holding.finding(r.Total))

@@ -18,7 +18,7 @@ import (
 const contactsName = "contacts.json"
 
 // errNoInvite means that a witness starts for the first time, and has no invite.
-var errNoInvite = errors.New("a new witness needs --invite FILE. Make the file on a cluster node: " +
+var errNoInvite = errors.New("a new witness needs --invite FILE. Create the file on a cluster node: " +
 	"limpet witness invite >FILE")
 
 // contacts is how the witness reaches its boards. It begins with an invite, and the boards keep it up to date.
@@ -55,7 +55,7 @@ func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, err
 	case errors.Is(err, os.ErrNotExist), damage.IsLost(err) && inv != nil:
 	case damage.IsLost(err):
 		return nil, fmt.Errorf("%w, and has no good copy: start the witness with --invite FILE. "+
-			"Make the file on a cluster node: limpet witness invite >FILE", err)
+			"Create the file on a cluster node: limpet witness invite >FILE", err)
 	case err != nil:
 		return nil, err
 	}

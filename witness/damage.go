@@ -65,8 +65,8 @@ func (s *store) mendState() error {
 	}
 	next := s.state
 	if next.ID == 0 {
-		s.log.Warn("the witness has lost its votes: it drops its log, and joins as a new witness when the nodes "+
-			"have a quorum without it", "error", err)
+		s.log.Warn("the witness has lost its record of votes. It drops its log, "+
+			"and joins as a new witness once the nodes have a quorum without it", "error", err)
 		next = newState()
 	}
 	if err := s.change(func(st *state) { *st = next }); err != nil {
@@ -128,8 +128,8 @@ func (s *store) noteLostTail(read state, seg segment) error {
 	if err := s.change(func(st *state) { *st = read }); err != nil {
 		return err
 	}
-	s.log.Warn("the witness drops the last entries of its log, which it may have acknowledged: "+
-		"it votes only for a node that is sure to have these entries",
+	s.log.Warn("the witness drops the last entries of its log, although it may have acknowledged them. "+
+		"It will vote only for a node that has these entries",
 		"file", s.path(seg.fileName()), "after-entry", seg.Last, "term", seg.Term)
 	return nil
 }
@@ -215,7 +215,7 @@ func (s *store) mendMark() {
 		s.damage.Found(path, safefile.WithoutPath(err))
 		s.closeTail()
 		if point.Remove(path) == nil {
-			s.damage.Repaired(path, "the file is removed; the next write makes it again")
+			s.damage.Repaired(path, "the file is removed; the next write recreates it")
 		}
 	}
 }

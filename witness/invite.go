@@ -65,7 +65,8 @@ func ReadInvite(path string) (*Invite, error) {
 	}
 	inv, err := parseInvite(data)
 	if err != nil {
-		return nil, fmt.Errorf("%s is not a valid invite: %w. Make one on a cluster node: limpet witness invite >FILE",
+		return nil, fmt.Errorf("%s is not a valid invite: %w. Create one on a cluster node: "+
+			"limpet witness invite >FILE",
 			path, err)
 	}
 	return inv, nil

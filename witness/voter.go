@@ -80,8 +80,9 @@ func (v *voter) publishLocked() *summary {
 	s := &summary{*v.store.readable(), v.store.last(), v.store.logBytes(), v.bound, v.diskErr, v.leader.at}
 	s.Segments = nil
 	if old := v.summary.Swap(s); old != nil && s.Overflowed && !old.Overflowed {
-		v.log.Warn("old entries are gone, since the log has reached its size limit, the disk is nearly full, "+
-			"or a file is damaged: the absent node can only catch up from another node", "bytes", s.logBytes, "bound",
+		v.log.Warn("old entries are gone, so the offline node can only catch up from another node. "+
+			"The log has reached its size limit, the disk is nearly full, or a file is damaged",
+			"bytes", s.logBytes, "bound",
 			s.maxLogBytes)
 	}
 	return s

@@ -270,7 +270,8 @@ func decodeFromForm(text, encoding string) ([]byte, error) {
 	if encoding == encodingHex {
 		value, err := hex.DecodeString(strings.Join(strings.Fields(text), ""))
 		if err != nil {
-			return nil, refuse(http.StatusBadRequest, "Hex needs two digits from 0 to f for each byte. Spaces and line ends between them do not matter.")
+			return nil, refuse(http.StatusBadRequest, "Write each byte as two hex digits. "+
+				"Spaces and line breaks are ignored.")
 		}
 		return value, nil
 	}

@@ -142,7 +142,7 @@ func testConsoleChangesKeys(t *testing.T, network *sim.Network) {
 	v.submit("/ui/edit", "step", "apply").want(200, "Saved as revision 2")
 	m.WantValue("k", "one\ntwo")
 
-	v.click("Edit").submit("/ui/edit", "value", "0g", "encoding", "hex").want(400, "two digits", "0g</textarea>")
+	v.click("Edit").submit("/ui/edit", "value", "0g", "encoding", "hex").want(400, "two hex digits", "0g</textarea>")
 	v.submit("/ui/edit", "value", "mine").want(200, "- one", "+ mine")
 	m.Put("k", "theirs")
 	v.submit("/ui/edit", "step", "apply").want(409, "in the meantime", "- theirs")

@@ -133,7 +133,7 @@ func (q *request) key(name string) (string, error) {
 	id, _ := strconv.ParseInt(idText, 10, 64)
 	c, err := oneChange(q.cfg.Store.View(), sqlstore.ChangesOptions{Span: prefixSpan(start), After: sqlstore.ID(max(id, 1) - 1), Oldest: true})
 	if err != nil || c == nil || int64(c.ID) != id || !q.mayRead(c.Key) {
-		return "", refuse(http.StatusNotFound, "This link to a long key is out of date. Find the key in the list again.")
+		return "", refuse(http.StatusNotFound, "This link is out of date. Open the key from the list again.")
 	}
 	return c.Key, nil
 }

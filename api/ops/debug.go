@@ -49,8 +49,8 @@ func restrictDebug(root func(*http.Request) bool, pages http.Handler) http.Handl
 		case isLocalRequest(r), root != nil && root(r):
 			pages.ServeHTTP(w, r)
 		default:
-			http.Error(w, "limpet: "+debugPath+" is only for the user root and for local clients: "+
-				"connect from the member's machine, with localhost or 127.0.0.1 in the URL", http.StatusForbidden)
+			http.Error(w, "limpet: "+debugPath+" is only for the user root and for local clients. "+
+				"Connect from the member's machine, with localhost or 127.0.0.1 in the URL", http.StatusForbidden)
 		}
 	})
 }

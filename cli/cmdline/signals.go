@@ -28,7 +28,8 @@ func CancelOnSignal(do cli.ActionFunc) cli.ActionFunc {
 			select {
 			case s := <-came:
 				signal.Stop(came)
-				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v: removing unfinished files; a second signal stops at once\n", s)
+				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v: removing unfinished files; "+
+					"send the signal again to exit at once\n", s)
 				cancel(fmt.Errorf("stopped by a signal (%v)", s))
 			case <-ctx.Done():
 			}

@@ -64,8 +64,8 @@ func ParsePastTime(text string, now, newest time.Time) (time.Time, error) {
 	case at.UnixMilli() <= 0:
 		return at, fmt.Errorf("%q is before 1970; give a time after 1970", text)
 	case newest.Sub(now) > time.Minute && dependsOnNow(text, now):
-		return at, fmt.Errorf("%q depends on this machine's clock, which shows %s, but there is data from %s: "+
-			"give the date and the time", text, TimeText(now), TimeText(newest))
+		return at, fmt.Errorf("%q depends on this machine's clock, which seems wrong: it shows %s, "+
+			"but there is data from %s. Give the full date and time", text, TimeText(now), TimeText(newest))
 	case at.After(now) && at.After(newest):
 		return at, fmt.Errorf("%q is in the future: it means %s, and this machine's clock shows %s; "+
 			"if you mean another zone, add it, such as +01:00 or Europe/Berlin", text, TimeText(at), TimeText(now))

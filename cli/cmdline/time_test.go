@@ -90,7 +90,7 @@ func TestClockBehindTheData(t *testing.T) {
 	now := newest.AddDate(0, -3, 0)
 	for text, want := range map[string]string{
 		"2026-12-25 19:36": "", "2026-12-25 20:00": "", "2026-12-25 20:01": "in the future",
-		"10m": "give the date", "14:02": "give the date",
+		"10m": "the full date", "14:02": "the full date",
 	} {
 		_, err := ParsePastTime(text, now, newest)
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -93,7 +93,8 @@ func inZone(wall time.Time, zone *time.Location) (time.Time, error) {
 	}
 	switch len(found) {
 	case 0:
-		return time.Time{}, fmt.Errorf("clocks in the zone %s have skipped it; add an offset such as +01:00", zone)
+		return time.Time{}, fmt.Errorf("a clock change in the zone %s has skipped that time; "+
+			"add an offset such as +01:00", zone)
 	case 1:
 		return found[0], nil
 	}

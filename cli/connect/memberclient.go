@@ -56,13 +56,17 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 		return []string{"LIMPET_" + n, "ETCDCTL_" + n}
 	}
 	return []cli.Flag{
-		&cli.StringFlag{Name: "endpoints", Usage: "client URLs of members; comma-separated; without this flag, the member in /etc/limpet/config.yaml is used", Value: "127.0.0.1:2379", EnvVars: ctl("endpoints")},
-		&cli.StringFlag{Name: "cacert", Usage: "CAs of the members' certificates, PEM", EnvVars: ctl("cacert")},
-		&cli.StringFlag{Name: "cert", Usage: "client certificate, PEM", EnvVars: ctl("cert")},
+		&cli.StringFlag{Name: "endpoints", Usage: "comma-separated client URLs of members. Without this flag, " +
+			"the command uses the member in /etc/limpet/config.yaml",
+			Value: "127.0.0.1:2379", EnvVars: ctl("endpoints")},
+		&cli.StringFlag{Name: "cacert", Usage: "PEM file with the CA certificates that verify the members",
+			EnvVars: ctl("cacert")},
+		&cli.StringFlag{Name: "cert", Usage: "PEM file with the client certificate", EnvVars: ctl("cert")},
 		&cli.StringFlag{Name: "key", Usage: "key of --cert", EnvVars: ctl("key")},
 		&cli.StringFlag{Name: "user", EnvVars: ctl("user"),
 			Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see its value"},
-		&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine; its token replaces --cacert, --cert and --key"},
+		&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine; " +
+			"the command derives its TLS certificates from that member's token"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer", Value: timeout},
 	}
 }
@@ -141,8 +145,8 @@ func (mc *Client) usePlainMember(ctx context.Context, dir string) bool {
 func RemoteFlags(endpoints, prefix, usage string) []cli.Flag {
 	return []cli.Flag{
 		&cli.StringFlag{Name: endpoints, Usage: usage},
-		&cli.StringFlag{Name: prefix + "cacert", Usage: "CAs of that server's certificate, PEM"},
-		&cli.StringFlag{Name: prefix + "cert", Usage: "client certificate for that server, PEM"},
+		&cli.StringFlag{Name: prefix + "cacert", Usage: "PEM file with the CA certificates that verify that server"},
+		&cli.StringFlag{Name: prefix + "cert", Usage: "PEM file with the client certificate for that server"},
 		&cli.StringFlag{Name: prefix + "key", Usage: "key of --" + prefix + "cert"},
 		&cli.StringFlag{Name: prefix + "user", Usage: "USER:PASSWORD for that server",
 			EnvVars: []string{"LIMPET_" + strings.ToUpper(strings.ReplaceAll(prefix, "-", "_")) + "USER"}},

@@ -46,16 +46,18 @@ func RevertCommand() *cli.Command {
 			"If the result is incomplete, the exit code is 1.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.Int64Flag{Name: "change", DefaultText: "none",
-				Usage: "undo only the change with this `NUMBER` in the list"},
+				Usage: "undo one change; limpet revert lists the `NUMBER` of each change"},
 			&cli.StringFlag{Name: "since", Usage: "list the changes from this revision on, or after this TIME"},
 			&cli.BoolFlag{Name: "all", Usage: "list all changes; this reads the whole backup"},
 			&cli.BoolFlag{Name: "prefix", Usage: "all keys that begin with KEY"},
 			&cli.StringFlag{Name: "namespace", Aliases: []string{"n"},
-				Usage: "this Kubernetes namespace with all its objects, or the namespace of KIND/NAME"},
+				Usage: "revert this Kubernetes namespace with all its objects; with KIND/NAME, " +
+					"the namespace of that object"},
 			&cli.StringFlag{Name: "at", Usage: "roll back to this TIME"},
 			&cli.StringFlag{Name: "rev", Usage: "roll back to this revision"},
 			&cli.BoolFlag{Name: "keep-new", Usage: "do not delete keys that were created after that time or revision"},
-			&cli.BoolFlag{Name: "delete-all", Usage: "allow deleting all selected keys if none existed at that time"},
+			&cli.BoolFlag{Name: "delete-all", Usage: "allow a revert that deletes all selected keys, " +
+				"because none existed at the chosen time"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written, with every key"},
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
 			printer.OutputFlag()),
@@ -231,8 +233,8 @@ func (r *reverter) makePlan(point historyPoint) (err error) {
 	case r.plan.BeingDeletedThen:
 		return fmt.Errorf("the deletion of %s had already begun at %s%s", r.scopeText(), r.pointText(), findPoint)
 	case mayBeCopy && deleted > 0 && !r.c.Bool("delete-all"):
-		return fmt.Errorf("this would delete %s, which an import or a copy may have written; "+
-			"if you mean that, add --delete-all, and read the plan", keysText(deleted))
+		return fmt.Errorf("this would delete %s, which may come from an import or a copy. If that is intended, "+
+			"add --delete-all, and check the plan", keysText(deleted))
 	case r.plan.ExistedThen, r.scope.Episode != nil:
 	case !r.plan.ExistsNow || r.scope.Namespace != "":
 		return fmt.Errorf("%s did not exist at %s%s", r.scopeText(), r.pointText(), findPoint)

@@ -130,7 +130,7 @@ func (r *reverter) incomplete(stopped error) error {
 	case r.plan.Partial:
 		err = fmt.Errorf("more than %d keys differ, so only some were reverted%s", revert.MaxSteps, again)
 	case len(r.plan.Steps) == 0 && len(r.plan.LeftOut) > 0:
-		err = errors.New("nothing was written, since no key that differs can be reverted")
+		err = errors.New("nothing was written, since none of the changed keys can be reverted")
 	case undone > 0:
 		err = fmt.Errorf("the revert is incomplete: Kubernetes or another program has undone it for %s%s",
 			keysText(undone), again)
@@ -138,7 +138,7 @@ func (r *reverter) incomplete(stopped error) error {
 		err = fmt.Errorf("the revert is incomplete: it cannot revert %s; the plan says why",
 			keysText(len(r.plan.LeftOut)))
 	case slices.ContainsFunc(r.plan.Steps, (*revert.Step).LacksData):
-		err = errors.New("the revert is incomplete: the data of a deleted volume does not come back")
+		err = errors.New("the revert is incomplete: the files of a deleted volume cannot be restored")
 	}
 	return err
 }
@@ -166,7 +166,7 @@ func (r *reverter) resultText(complete bool) string {
 	written := r.stepsWith(func(s *revert.Step) bool { return s.Outcome == revert.Written })
 	fmt.Fprintf(&text, "Reverted %s.\n", keysText(len(written)))
 	if r.isUnanswered {
-		text.WriteString("The last transaction got no answer, so its keys may have been written, too.\n")
+		text.WriteString("The last write timed out or lost its connection, so it may have taken effect.\n")
 	}
 	if n := len(r.stepsWith(func(s *revert.Step) bool { return s.Outcome == revert.DoneByOthers })); n > 0 {
 		fmt.Fprintf(&text, "A controller or another program has reverted %s first.\n", keysText(n))
@@ -181,7 +181,8 @@ func (r *reverter) resultText(complete bool) string {
 	if undo := r.undoCommand(); undo != "" {
 		fmt.Fprintf(&text, "To undo this:\n    %s\n", undo)
 		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); n > 0 {
-			fmt.Fprintf(&text, "The undo leaves %s, which only kubectl can delete.\n", plural.Count(n, "object"))
+			fmt.Fprintf(&text, "That command leaves %s in place, since only kubectl can delete such objects.\n",
+				plural.Count(n, "object"))
 		}
 		if r.lacksBackup() {
 			text.WriteString("The cluster has no backup, so the undo works only until the next compaction. " +

@@ -37,7 +37,8 @@ func UndeleteCommand() *cli.Command {
 			"With --rev, the whole argument is the key. A Kubernetes object must pass the checks of\n" +
 			"limpet revert. To restore its dependent objects too, use limpet revert.\n\n" + backupHelp,
 		Flags: historyFlags(
-			&cli.StringFlag{Name: "rev", Usage: "the revision REV, for keys that end with @ and a number"},
+			&cli.StringFlag{Name: "rev", Usage: "the revision to restore; " +
+				"use this flag instead of @REV if the key itself ends with @ and a number"},
 			&cli.BoolFlag{Name: "force", Usage: "replace the value if the key exists"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written"},
 			printer.OutputFlag()),

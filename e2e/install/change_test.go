@@ -71,7 +71,7 @@ func TestChangeSettings(t *testing.T) {
 func checkChangeKeepsCluster(t *testing.T, all []*Machine, from *Mirror) {
 	m := all[0]
 	m.checkUnchanged(func() {
-		m.Install(from, "", "LIMPET_TOKEN="+strings.Repeat("ab", 16)).MustFail("cut the member off")
+		m.Install(from, "", "LIMPET_TOKEN="+strings.Repeat("ab", 16)).MustFail("token is not this member's")
 	})
 	if os.Getenv("E2E_LONG") != "" { // the member waits for a minute
 		t.Log(m.Start("set", configSet+"--restart --peer-interface lo").MustFail(isBack))

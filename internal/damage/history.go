@@ -157,7 +157,7 @@ func (h *History) update(change func(*Summary) bool) bool {
 	}
 	h.isUnsaved.Store(err != nil)
 	if err != nil {
-		h.log.Warn("the count of damage may be lost at the next start", "error", err)
+		h.log.Warn("could not save the corruption count, so a restart may reset it", "error", err)
 	}
 	return true
 }

@@ -51,7 +51,8 @@ func ParsePublicKey(text string) (PublicKey, error) {
 	}
 	r, err := age.ParseX25519Recipient(strings.ToLower(strings.TrimSpace(text)))
 	if err != nil { // its text would repeat the value, which may be a secret
-		return PublicKey{}, errors.New("--backup-public-key is incomplete or mistyped: it has 62 characters and begins with age1; limpet backup key makes one")
+		return PublicKey{}, errors.New("--backup-public-key is incomplete or mistyped: " +
+			"it has 62 characters and begins with age1; limpet backup key generates one")
 	}
 	sum := sha256.Sum256([]byte(r.String()))
 	return PublicKey{r, max(binary.BigEndian.Uint32(sum[:]), 1)}, nil

@@ -17,7 +17,7 @@ var (
 	SettingsInvalid    = declare("settings-invalid", Members, Critical).Advise("Correct the file. To check it, run:")
 	DataDirLocked      = declare("data-dir-locked", Disk, Critical).Advise("Wait until that command has finished.")
 	DiskNotMounted     = declare("disk-not-mounted", Disk, Critical).Advise("Mount it before the member starts.")
-	DataDamaged        = declare("data-damaged", Disk, Critical).Advise("This lists the damage, and says what to do:")
+	DataDamaged        = declare("data-damaged", Disk, Critical).Advise("To list the corrupt files and their fix, run:")
 	DataDirOwner       = declare("data-dir-owner", Disk, Critical).Advise("Make that user the owner of the files.")
 	ServiceStopped     = declare("service-stopped", Members, Critical).follows(startObstacles...).Advise("Start it.")
 	MemberStarting     = declare("member-starting", Members, Critical).Advise("Wait for it.")
@@ -37,9 +37,9 @@ var (
 	MachineHangs = declare("machine-hangs", Disk, Critical).
 			Advise("A disk or a network mount is probably hanging. Check the kernel log.").Run("dmesg | tail")
 	RestartPending = declare("restart-pending", Members, Warning).
-			Advise("Restart it, if the cluster can spare it for a moment.")
+			Advise("Restart the member, if the cluster stays available without it.")
 	MemberStopped = declare("member-stopped", Members, Critical).follows(startObstacles...).
-			Advise("Start it with limpet server and its settings. If it exits again, check its data:")
+			Advise("Start the member with limpet server and its usual flags. If it exits again, check its data:")
 	DataDirEmpty = declare("data-dir-empty", Disk, Warning).
 			Advise("The member would start empty. If it has run before, mount its disk or see limpet restore --help.")
 	MemberRemoved = declare("member-removed", Members, Critical).
@@ -65,9 +65,9 @@ var (
 	K3sElsewhere = declare("k3s-elsewhere", Clients, Warning).Advise("Migrate k3s to limpet:").
 			Run("limpet k3s setup")
 	K3sNotInstalled = declare("k3s-not-installed", Clients, Note).
-			Advise("This prints the command that installs it:").Run("limpet k3s setup")
+			Advise("To print the k3s install command, run:").Run("limpet k3s setup")
 	K3sWrongToken = declare("k3s-wrong-token", Clients, Warning).
-			Advise("Give it the cluster's token and keys:").Run("limpet k3s setup")
+			Advise("To give k3s the cluster's token and keys, run:").Run("limpet k3s setup")
 	K3sStopped = declare("k3s-stopped", Clients, Warning).
 			Advise("If that is intended, disable the service. Otherwise start it:")
 	K3sDown = declare("k3s-down", Clients, Warning).
@@ -95,7 +95,8 @@ var (
 			Advise("Run limpet doctor on the other nodes, too. If they work, only this node is cut off: " +
 			"check its network and the MTU.")
 	VoteUnproven = declare("vote-unproven", Quorum, Warning).
-			Advise("Unless it is just catching up, run limpet doctor there, and check its network and the MTU.")
+			Advise("If that member is not just catching up, run limpet doctor on its node, " +
+			"and check its network and the MTU.")
 	NoWritableDisks = declare("no-writable-disks", Quorum, Critical).
 			Advise("Fix the problems that are reported for these members.")
 	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
@@ -127,15 +128,17 @@ var (
 	MemberAway = declare("member-away", Members, Warning).with(LoggedByAll).follows(NoPeerAddress).
 			Advise("Check its power and its network, and run limpet doctor there.")
 	StrayMember = declare("stray-member", Members, Warning).
-			Advise("To set that data aside and join this cluster, run this there:")
+			Advise("To move that data aside and join this cluster, run this on that node:")
 	Rehearsal = declare("rehearsal", Members, Note).
 			Advise("To use it in production, shut down the real cluster, and then enable a backup:").
 			Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
-			Advise("Check its network link and its disk, or write less. This shows what is written:").Run("limpet wear")
+			Advise("Check that member's network link and disk, or reduce the write load. " +
+			"To see what is written, run:").Run("limpet wear")
 	TransferFails = declare("transfer-fails", Members, Warning).follows(DiskError, LowSpace).
 			Advise("Fix that error. The leader retries by itself.")
-	CatchingUp     = declare("catching-up", Members, Note).Advise("Wait until it has stored and verified the copy.")
+	CatchingUp = declare("catching-up", Members, Note).Advise("Wait until that member has stored and verified " +
+		"its copy of the database.")
 	VersionsDiffer = declare("versions-differ", Members, Note).
 			Advise("Upgrade the older members, one at a time. Before each upgrade, run:").Run("limpet member can-stop")
 	MoreVoters = declare("more-voters", Members, Note).
@@ -166,22 +169,22 @@ var (
 			Advise("Find out what else writes to that disk. A card that has become slow may fail soon. Also check:").
 			Run("limpet wear")
 	AlarmCorrupt = declare("alarm-corrupt", Disk, Critical).
-			Advise("Follow limpet help card-died/members-with-different-data. This names the members:").
+			Advise("Follow limpet help card-died/members-with-different-data. To list the affected members, run:").
 			Run("limpet etcdctl alarm list")
 	AlarmNoSpace = declare("alarm-nospace", Disk, Critical).Advise("If there is enough space now, clear the alarm:").
 			Run("limpet etcdctl alarm disarm")
 	DroppedWrites = declare("dropped-writes", Disk, Warning).follows(CardWorn, UnsafeMount).
 			Advise("Replace its disk, unless the member was started from an older copy of its data.")
 	NearQuota = declare("near-quota", Disk, Warning).
-			Advise("Raise --quota-backend-bytes, or let --auto-compaction-retention remove old history. " +
-			"This command removes all history now, after which only a backup can undo earlier changes:").
+			Advise("Raise --quota-backend-bytes, or set --auto-compaction-retention. " +
+			"The command below removes all history at once, so you then need a backup to undo earlier changes:").
 		Run("limpet compact --force")
 	CardWear = declare("card-wear", Disk, Note).
-			Advise("This shows which keys cause the writes, and how to write less:").Run("limpet wear")
+			Advise("To see which keys cause the writes, and how to write less, run:").Run("limpet wear")
 	NoLazytime = declare("no-lazytime", Disk, Note).
 			Advise("Add lazytime to the options of that mount in /etc/fstab.")
 	Btrfs = declare("btrfs", Disk, Note).
-		Advise("On an SD card or eMMC, use ext4 or xfs instead. This shows how much is written:").Run("limpet wear")
+		Advise("On an SD card or eMMC, use ext4 or xfs instead. To see how much is written, run:").Run("limpet wear")
 	LowSpace = declare("low-space", Disk, Warning).
 			Advise("Free some space. Old logs and container images are the usual causes:").
 			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
@@ -190,7 +193,7 @@ var (
 	VolatileWitness = UnsafeMount.saying("The witness's data directory seems to be in memory, or is mounted without " +
 		"syncs. In a power cut, it can lose its vote and acknowledged writes.")
 	DiskUnknown = declare("disk-unknown", Disk, Note).Unknown().
-			Advise("Check that it keeps its files after a restart. In a container, use a volume.")
+			Advise("Check that the data directory survives a restart. In a container, use a volume.")
 	CardWorn = declare("card-worn", Disk, Warning).
 			Advise("Move the data to another disk, or replace the board.")
 	NoFsync = declare("no-fsync", Disk, Note).with(LoggedByOwner).
@@ -204,7 +207,8 @@ var (
 
 	ClientsRefused = declare("clients-refused", Memory, Warning).with(LoggedByOwner).
 			saying("In the last 15 minutes, " + ThisMember + " has refused clients for lack of memory.").
-			Advise("Give it more memory; see limpet help memory. Kubernetes needs a connection for each CRD.")
+			Advise("Give that member more memory; see limpet help memory. " +
+			"Kubernetes opens one connection for each CRD.")
 	LowMemory = declare("low-memory", Memory, Warning).Advise("Move or limit the largest programs:").
 			Run("ps -eo rss,comm --sort=-rss | head")
 	KeyMemory = declare("key-memory", Memory, Warning).with(LoggedByOwner).
@@ -223,15 +227,17 @@ var (
 	BackupLate = declare("backup-late", Backup, Warning).follows(BackupStopped, BackupError).
 			Advise("Check that the backup destination is reachable:").Run("limpet backup status")
 	BackupUnproven = declare("backup-unproven", Backup, Warning).follows(BackupStopped, BackupWarning).
-			Advise("Check that it can still be restored:").Run("limpet backup verify")
+			Advise("Check that the backup can still be restored:").Run("limpet backup verify")
 	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Enable encryption:").
 				Run("limpet backup enable PLACE")
 	BackupDiffers = declare("backup-differs", Backup, Warning).
-			Advise("Give it the same --backup as the others. To see their destination:").Run("limpet backup status")
+			Advise("Give that member the same --backup as the other members. " +
+			"To see their destination:").Run("limpet backup status")
 	BackupError = declare("backup-error", Backup, Warning).Advise("Check the backup destination from that node:").
 			Run("limpet backup status")
-	BackupWarning = declare("backup-warning", Backup, Warning).Advise("This shows what is at the backup destination:").
-			Run("limpet backup status")
+	BackupWarning = declare("backup-warning", Backup, Warning).Advise("To see what the backup destination " +
+		"contains, run:").
+		Run("limpet backup status")
 	BackupOnDataDisk = declare("backup-on-data-disk", Backup, Warning).with(derivedFromFacts).
 				Run("limpet backup status")
 	BackupInMemory = declare("backup-in-memory", Backup, Warning).with(LoggedByOwner).
@@ -278,7 +284,7 @@ var (
 	DamagedToken  = declare("damaged-token", Security, Warning).with(LoggedByOwner)
 
 	CertificateExpires = declare("certificate-expires", Security, Warning).
-				Advise("Renew it, and replace the file. You do not need to restart the member.")
+				Advise("Renew the certificate, and replace the file. You do not need to restart the member.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).

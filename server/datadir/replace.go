@@ -49,7 +49,7 @@ func (d *Dir) ReplaceMember(cluster uint64, h *damage.History) (folder string, e
 	if err := d.Save(id); err != nil {
 		return "", err
 	}
-	d.markRepaired(h, RaftLogOf(d.path, old), "the member joins again as an empty one")
+	d.markRepaired(h, RaftLogOf(d.path, old), "the member joins again without data")
 	return folder, nil
 }
 

@@ -19,7 +19,7 @@ func Explain(err error) string {
 	case isAlert && strings.Contains(err.Error(), "application protocol"):
 		return "it does not support witnesses: upgrade limpet there, and check the port"
 	case isAlert && strings.Contains(err.Error(), "certificate"), errors.As(err, new(*tls.CertificateVerificationError)):
-		return "the invite is not from this cluster, or its token was replaced: make a new invite"
+		return "the invite is not from this cluster, or its token was replaced: create a new invite"
 	case isAlert, errors.As(err, new(tls.RecordHeaderError)):
 		return "this is not the peer port of a limpet with a token"
 	case errors.As(err, new(*net.DNSError)):

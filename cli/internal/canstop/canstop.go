@@ -25,7 +25,7 @@ const Description = "The command fails if stopping this member would lose the qu
 	"or cannot write. install.sh and the packages run the command before a restart."
 
 // ObstacleText begins the reason of a refusal for Votes.Obstacle.
-const ObstacleText = "its connections might not come back: "
+const ObstacleText = "it might not reconnect after a restart: "
 
 // Votes describes the voting members of a cluster, as one of them sees it.
 type Votes struct {
@@ -62,7 +62,8 @@ func (v Votes) Verdict() Verdict {
 	case working < needed: // a failed test does not prove that: the cluster may only be slow
 		return Verdict{CanStop: true, Reason: "the cluster has no quorum anyway"}
 	case v.Total < 3:
-		return Verdict{CanStop: true, Reason: "a cluster with fewer than three votes always pauses while one is down"}
+		return Verdict{CanStop: true, Reason: "a cluster with fewer than three voters is always unavailable while " +
+			"one voter is down"}
 	}
 	lacking := slices.Concat(v.Missing, v.Failed)
 	reason := fmt.Sprintf("the cluster would stop: it needs %d of its %s, and already cannot count on %s",

@@ -69,7 +69,8 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	keys := next.Snapshots.S3
 	isNewBucket := backup.IsBucket(next.Backup.Place) && slices.Contains(c.named, "backup")
 	if isNewBucket && keys.AccessKey+keys.CredentialsFile == "" {
-		c.warn("the service does not get your AWS_ variables; limpet backup enable stores a bucket's keys")
+		c.warn("the service cannot see your AWS_ variables. To store a bucket's credentials for it, " +
+			"run limpet backup enable")
 	}
 	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
@@ -196,8 +197,8 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 	if o.Force || !id.InCluster() || isAlone {
 		return nil
 	}
-	return errors.New("the given token is not this member's, and would cut the member off from its cluster and " +
-		"from clients with certificates. Omit the token, or use limpet token rotate. " +
+	return errors.New("the given token is not this member's. With that token, the member would lose access to its " +
+		"cluster, and client certificates would stop working. Omit the token, or use limpet token rotate. " +
 		"If the token is correct, add --force")
 }
 

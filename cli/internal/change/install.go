@@ -110,8 +110,8 @@ func (c installation) checkIdentity() error {
 		return errors.New("without LIMPET_TOKEN, this node would not get the cluster's token")
 	case installer("IMAGE") == "":
 	case isGiven || installer("RESTORE_FROM") != "":
-		return errors.New("--image cannot be combined with a token or a restore: " +
-			"set the token or restore on each node later")
+		return errors.New("--image cannot be combined with a token or a restore. Set the token, or restore, " +
+			"later on each node")
 	case exists(c.old.TokenFile) || hasMember(c.old.DataDir) || hasMember(c.dataDir()):
 		return errors.New("this machine has a token or a member, which every copy of the image would share: " +
 			"uninstall limpet first")

@@ -38,12 +38,12 @@ func (r *run) apply(ctx context.Context) error {
 	}
 	if r.removeOld != nil {
 		if err := r.removeOld(); err != nil {
-			r.warn("remove the outdated copy of the data yourself: %v", err)
+			r.warn("could not delete the outdated copy of the data; delete it by hand: %v", err)
 		}
 	}
 	if err == nil && r.differs && r.wasRunning && !r.Restart && !r.ByInstaller {
-		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart. Without "+
-			"--restart, a change is not rolled back if the member then fails to start")
+		_, _ = fmt.Fprintln(r.warnings, "limpet: the member keeps its old settings until a restart. "+
+			"If it then fails to start, limpet does not roll the change back; only --restart does that")
 	}
 	return err
 }

@@ -64,7 +64,7 @@ func BackupCommand() *cli.Command {
 			Action: sendBackupFiles,
 		},
 		&cli.Command{
-			Name: "accept", Usage: "keep this member's data, even though its backup has different changes",
+			Name: "accept", Usage: "keep this member's data, even though it has diverged from its backup",
 			Description: "A member that runs from an old disk image or a cloned disk finds changes in its backup\n" +
 				"that it did not make. It then starts a second backup, and limpet doctor reports data-older or\n" +
 				"second-writer. To keep the member's data, run this command on its node, as root. The command\n" +
@@ -72,7 +72,7 @@ func BackupCommand() *cli.Command {
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
 		},
 		&cli.Command{
-			Name: "end", Usage: "make the cluster forget its continuous backup",
+			Name: "end", Usage: "disable the cluster's continuous backup",
 			Description: "A cluster remembers its backup settings. It continues the backup, or warns that the\n" +
 				"backup has stopped. To end the backup, remove --backup from all members and restart them. Then\n" +
 				"run this command on one node, as root. Nothing is deleted from the backup destination.",
@@ -159,7 +159,7 @@ func endBackup(c *cli.Context) error {
 		return err
 	}
 	if b := before.Backup; b != nil && b.PublicKey != "" {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster has also forgotten its public key. "+
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the cluster no longer stores the backup's public key. "+
 			"To keep encrypting snapshots, give each member --backup-public-key %s\n", printer.Printable(b.PublicKey))
 	}
 	return program.PrintResult(c, map[string]bool{"ended": true},
@@ -227,7 +227,7 @@ func sendBundle(c *cli.Context, bundle archive.Bundle, publicKey string) error {
 
 func backupFlagsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "flags", Usage: "print the backup flags that the cluster remembers",
+		Name: "flags", Usage: "print the cluster's backup settings as flags",
 		Description: "The command asks the member on this machine, and prints one flag on each line, or\n" +
 			"nothing if the cluster has no backup.",
 		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: printBackupFlags,

@@ -55,7 +55,7 @@ func backupEnableCommand() *cli.Command {
 					"if the file already has a key, that key is used"},
 			recoverykey.Flag(),
 			&cli.StringFlag{Name: "backup-public-key",
-				Usage: "use this key from limpet backup key; skips the test restore"},
+				Usage: "encrypt with this public key from limpet backup key; the command then skips the test restore"},
 			&cli.StringFlag{Name: "backup-include", Usage: "extra files and directories to back up, comma-separated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
 			cmdline.TempFlag(), printer.OutputFlag(),

@@ -81,7 +81,7 @@ func showBackupStatus(c *cli.Context) error {
 	})
 	state := m.BackupState()
 	if err != nil && st.LagMs == 0 {
-		state = "the member has uploaded everything, but the destination does not confirm it"
+		state = "the member reports that it has uploaded everything, but this could not be verified at the destination"
 	}
 	if err == nil && st.Error != "" {
 		err = errors.New("no member can upload the backup")
@@ -150,7 +150,8 @@ func printSummary(w io.Writer, s archive.Summary) {
 		printFact(w, "gap", "%s", backupplace.RangeText(r))
 	}
 	if len(s.Gaps) > 0 {
-		printFact(w, "", "in a gap, keys are exact; leases, users, alarms and v2 keys are as of the end of the gap")
+		printFact(w, "", "if you restore to a time in a gap, the keys are correct, but leases, users, "+
+			"alarms and v2 keys are from the end of the gap")
 	}
 	if s.FilesRevision > 0 {
 		printFact(w, "files", "last changed at revision %d", s.FilesRevision)

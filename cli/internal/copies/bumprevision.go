@@ -51,8 +51,8 @@ func (b *bumpValue) String() string {
 func bumpFlag(byDefault bumpValue) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "bump-revision", Value: &byDefault,
-		Usage: "add this number to the revision, or more if needed to avoid reusing a known revision; " +
-			"auto: start above any revision that clients may have seen; 0: keep the revisions",
+		Usage: "how much to raise the revision. auto starts above any revision that clients may have seen, " +
+			"and 0 does not raise it. A number that would reuse a known revision is increased",
 	}
 }
 

@@ -206,7 +206,7 @@ func printLosses(w io.Writer, s server.Salvaged) {
 	}
 	printList(w, "losses", s.Losses, s.LossesFile)
 	printList(w, "these keys were deleted, since their values are lost", s.LostKeys, s.LossesFile)
-	printList(w, "these keys may have an older value, may have come back, or may be missing",
+	printList(w, "these keys may be stale or missing, or may exist although they were deleted",
 		s.DoubtfulKeys, s.LossesFile)
 }
 

@@ -108,7 +108,8 @@ func importEtcdCommand(version string) *cli.Command {
 
 func importFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "data-dir", Usage: "data directory to make; must be empty or not exist", EnvVars: serverflags.EnvVars("data-dir")},
+		&cli.StringFlag{Name: "data-dir", Usage: "data directory to create; must be empty or not exist",
+			EnvVars: serverflags.EnvVars("data-dir")},
 		&cli.StringFlag{Name: "name", Usage: "name of the new member (default: the machine's name)"},
 		&cli.StringFlag{Name: "wal-dir", Usage: "directory for the raft log, as for limpet server",
 			EnvVars: serverflags.EnvVars("wal-dir")},
@@ -119,7 +120,8 @@ func importFlags() []cli.Flag {
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
 			Usage:   "quota of the new member; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
 		},
-		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the cluster in the backup that the new cluster replaces"},
+		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the old cluster that the new one replaces, " +
+			"as limpet backup list shows it"},
 		bumpFlag(bumpValue{}),
 		&cli.BoolFlag{Name: "mark-compacted",
 			Usage: "mark all imported revisions as compacted, so that watchers must list again"},
@@ -195,7 +197,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 		restoring.IsBuilt, restoring.IsImported, restoring.From = true, true, c.String("replaces")
 		made, err := makeMember(c, newMemberConfig(c, version), restoring, "error")
 		if err != nil {
-			return fmt.Errorf("make a member from the imported data: %w", err)
+			return fmt.Errorf("create a member from the imported data: %w", err)
 		}
 		report.DataDir, report.ClusterID, report.MemberID, report.MemberRevision = dir, made.ClusterID, made.MemberID, made.Revision
 		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings

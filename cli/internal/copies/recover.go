@@ -35,10 +35,11 @@ func RecoverCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 			&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate of this member, if members have their own certificates", EnvVars: serverflags.EnvVars("peer-cert-file")},
 			&cli.StringFlag{Name: "peer-key-file", Usage: "key of --peer-cert-file", EnvVars: serverflags.EnvVars("peer-key-file")},
-			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "CAs of the members",
+			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "PEM file with the CA certificates that " +
+				"verify the members",
 				EnvVars: serverflags.EnvVars("peer-trusted-ca-file")},
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only show which members are left"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only compare the surviving members, and change nothing"},
 			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has newer data"},
 			&cli.BoolFlag{Name: "yes-i-lost-quorum", Usage: "do not ask"},
 			printer.OutputFlag(),
@@ -86,8 +87,8 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 		return fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
 			"or give --here to discard that member's newer writes", best.ID, best.Name)
 	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer,
-		"The members that do not answer must never run again with their data.\n"+
-			"Data that only they had is lost. Type yes to form a new cluster from this member: "):
+		"The members that do not answer must never run again with their data.\nWrites that only those members had "+
+			"will be lost. Type yes to form a new cluster from this member: "):
 		return errors.New("nothing was changed")
 	}
 	r.Earlier.Members = installedMembers(c)

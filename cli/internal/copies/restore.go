@@ -78,8 +78,8 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner",
 				Usage: "with --config-file: the `USER` to own the data, the token and the keys"},
-			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files are restored " +
-				"(default: this machine's, or else the member whose settings changed last)"},
+			&cli.StringFlag{Name: "member", Usage: "`NAME` of the member whose settings and files to restore " +
+				"(default: this machine's member, or else the member whose settings changed last)"},
 			&cli.StringFlag{Name: "temp-dir",
 				Usage: "directory in which to build the database (default: next to the data directory)"},
 			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},

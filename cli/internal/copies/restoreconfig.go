@@ -359,8 +359,8 @@ func (r *configRestore) write() error {
 	flags := r.doc.Flags()
 	hasKeys := flags["s3-access-key"]+flags["s3-credentials-file"] != ""
 	if !hasKeys && (backup.IsBucket(flags["backup"]) || flags["s3-bucket"] != "") {
-		r.result.warn("the settings have no credentials for the bucket. Unless the service gets them in another way, " +
-			"give it --s3-access-key and --s3-secret-key-file")
+		r.result.warn("the restored settings have no credentials for the bucket. " +
+			"If the service has no other credentials, give it --s3-access-key and --s3-secret-key-file")
 	}
 	return nil
 }

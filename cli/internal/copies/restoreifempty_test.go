@@ -102,7 +102,7 @@ func TestRestoreIfEmptyTakesTheSuccessor(t *testing.T) {
 		seen, value = m.run(dir, "before a restart", next), next
 	}
 	m.run(first, "1", "the first volume is back")
-	m.wantNoStart(newDataDir(t), "none of them is the successor")
+	m.wantNoStart(newDataDir(t), "which one is current")
 }
 
 func TestRestoreIfEmptyAfterAChoiceByHand(t *testing.T) {
@@ -251,7 +251,7 @@ func TestRestoreIfEmptyWarnsOfWhatWouldStopIt(t *testing.T) {
 	useMember(t, newDataDir(t), awaitShipped(t), shipTo(m.place))
 	at, _ := runMember(t, dir, encrypted...)
 	status := strings.Join(strings.Fields(mustRun(t, "status", "--endpoints", at)), " ")
-	for _, want := range []string{"does not belong to --backup-public-key", "none of them is the successor"} {
+	for _, want := range []string{"does not belong to --backup-public-key", "which one is current"} {
 		if !strings.Contains(status, want) {
 			t.Errorf("got %s, want %q", status, want)
 		}

@@ -53,8 +53,10 @@ func nameFlag(usage string) cli.Flag {
 const saveName = "save"
 
 func saveCommand() *cli.Command {
-	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("name prefix in a directory or bucket"),
-		&cli.BoolFlag{Name: "compress", Usage: "compress it with zstd, if that saves space; etcdctl cannot read the result"}, cmdline.TempFlag(),
+	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("prefix of the snapshot's name in a "+
+		"directory or bucket"),
+		&cli.BoolFlag{Name: "compress", Usage: "compress the snapshot with zstd, if that saves space; " +
+			"etcdctl cannot read a compressed snapshot"}, cmdline.TempFlag(),
 		publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",

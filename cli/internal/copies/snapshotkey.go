@@ -22,8 +22,8 @@ const publicKeyName = "backup-public-key"
 func publicKeyFlag() cli.Flag {
 	return &cli.StringFlag{
 		Name: publicKeyName, EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
-		Usage: "encrypt with this key, wherever the snapshot is saved; '' saves it unencrypted " +
-			"(default: the member's key)",
+		Usage: "encrypt the snapshot with this public key in any destination; " +
+			"an empty value disables encryption (default: the member's key)",
 	}
 }
 

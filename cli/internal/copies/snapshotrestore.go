@@ -42,15 +42,18 @@ func restoreFlags() []cli.Flag {
 		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 		bumpFlag(bumpValue{auto: true}),
 		&cli.BoolFlag{Name: "mark-compacted",
-			Usage: "make clients that watch from older revisions list again; false keeps the history", Value: true},
-		&cli.BoolFlag{Name: "skip-hash-check", Usage: "accept a file without a hash, such as limpet.db of a stopped member; if there is a hash, it is still checked"},
+			Usage: "compact the history, so that watching clients must list all keys again; " +
+				"set to false to keep the history", Value: true},
+		&cli.BoolFlag{Name: "skip-hash-check", Usage: "accept a file without a hash, " +
+			"such as the limpet.db of a stopped member. If the file has a hash, it is still checked"},
 	}
 	return append(append(flags, serverflags.S3Flags()...), printer.OutputFlag())
 }
 
 func restoreCommand(version string) *cli.Command {
 	return &cli.Command{
-		Name: restoreName, Usage: "make the data directory of a new cluster from a snapshot", ArgsUsage: "FILE|NAME|latest",
+		Name: restoreName, Usage: "create the data directory of a new cluster from a snapshot",
+		ArgsUsage: "FILE|NAME|latest",
 		Description: "The member must be stopped. The command restores keys, users, roles, leases and the keys of\n" +
 			"the v2 API. It does not restore members, tokens or alarms. The result is a new cluster:\n" +
 			"members of the old one must not run again with their data.\n\n" +

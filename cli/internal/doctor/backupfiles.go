@@ -40,7 +40,7 @@ func (e *examination) checkBackupFiles() {
 		kind := finding.BackupLacksToken.Advise("If a member has a k3s server, run limpet k3s setup there. " +
 			"Otherwise copy " + tokenFile + " from a server to the same path here, and run:")
 		e.add(kind.Run(finding.EnableBackup(remembered.Place)),
-			"No member is known to back up the k3s token. Without it, k3s cannot read restored data.")
+			"No member is known to back up the k3s token. Without that token, k3s cannot read restored data.")
 	case err != nil:
 	case slices.ContainsFunc(e.findings, finding.K3sElsewhere.Matches), k3s.Installed().IsAgent():
 	case slices.ContainsFunc(e.findings, finding.K3sWrongToken.Matches):

@@ -248,7 +248,8 @@ func (e *examination) askEndpoints() (failures []error, err error) {
 }
 
 func (e *examination) addNoAnswer(failures []error) {
-	remedy := "On a node, doctor needs no password or certificate, and says why its member does not answer:"
+	remedy := "Run doctor on the node itself, where it needs no password or certificate, " +
+		"and can find out why the member does not answer:"
 	command := "sudo limpet doctor"
 	if !e.c.IsSet("endpoints") {
 		remedy, command = "No member is installed here. If you have started one, pass its --data-dir.", ""

@@ -42,7 +42,7 @@ func (e *examination) examineWitness() {
 		e.add(finding.WitnessCannotVote, finding.Sentence("The witness cannot vote: "+s.Trouble()))
 	case !isTested:
 		e.add(finding.WitnessVotes.Unknown().Advise("The test needs a running witness of v0.4.0 or later."),
-			"The witness has its vote, but has not tested its disk.")
+			"The witness has a vote, but could not test its disk.")
 	default:
 		e.add(finding.WitnessVotes, "The witness can vote, and its disk has passed a write test. "+
 			"For the state of the cluster, run limpet doctor on one of its nodes.")

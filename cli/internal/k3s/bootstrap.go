@@ -101,8 +101,8 @@ func (d Datastore) RestoreWarning(database string) string {
 	}
 	if d.HasNewerKeys(b, token) {
 		return "k3s will not start: its keys are newer than this data, as after k3s secrets-encrypt rotate-keys " +
-			"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. " +
-			"k3s then takes the old keys from the data" + guide
+			"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. k3s then " +
+			"reads the old keys from the datastore" + guide
 	}
 	return ""
 }

@@ -63,7 +63,8 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 	}
 	elects := slices.ContainsFunc(electionLists, func(name string) bool { return !d.election(name).off })
 	if elects && len(data.Alive) == 1 && len(data.Servers) < 2 {
-		text := "k3s has one server, but runs leader elections. They cause most writes of an idle k3s."
+		text := "k3s has only one server, but runs leader elections. " +
+			"These elections cause most of the writes while k3s is idle."
 		waste := finding.K3sWastesWrites.New(text)
 		if d.file == d.ownFile() { // another file has other settings, which --out would replace
 			waste.Command = "limpet k3s-config --force --single-server --out " + d.file

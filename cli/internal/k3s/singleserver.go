@@ -90,8 +90,8 @@ func (d Datastore) ElectionWarnings(wantOff bool) (warnings []string) {
 	for _, list := range slices.Concat(electionLists, olderElectionLists) {
 		switch e := d.election(list); {
 		case wantOff && !e.off && slices.Contains(electionLists, list):
-			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s is read later and sets %s; in "+
-				"that file, write %[2]s+ as the key, and omit leader-elect", e.file, list))
+			warnings = append(warnings, fmt.Sprintf("an election stays on, since %s overrides %s. In that file, "+
+				"rename the key to %[2]s+, and omit leader-elect", e.file, list))
 		case !wantOff && e.off:
 			warnings = append(warnings, fmt.Sprintf("an election stays off, since %s has leader-elect=false in %s; "+
 				"remove that before you add a second server", e.file, list))
@@ -112,5 +112,6 @@ func LeaseAdvice(add bool) []string {
 	}
 	_, lines, _ := strings.Cut(leaseVariables, "\n")
 	variables := strings.Join(strings.Fields(lines), " ")
-	return []string{"k3s still renews one Lease every 2 s, unless its environment has " + variables}
+	return []string{"k3s still renews one Lease every 2 s. To renew it less often, " +
+		"add this to its environment: " + variables}
 }

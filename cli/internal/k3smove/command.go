@@ -38,9 +38,10 @@ func Command() *cli.Command {
 			&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
 			&cli.BoolFlag{Name: "undo", Usage: "roll back to the previous datastore and settings"},
-			&cli.BoolFlag{Name: "no-import", Usage: "limpet already has the data, from limpet import or another node"},
+			&cli.BoolFlag{Name: "no-import", Usage: "do not import k3s's data, " +
+				"because limpet already has it from limpet import or from another node"},
 			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute,
-				Usage: "how long k3s may take to become ready; each MB of data adds a second to the default"},
+				Usage: "how long to wait for k3s to become ready; the default grows by one second for each MB of data"},
 			printer.OutputFlag(),
 		},
 		Action: program.WithArguments(0, 0, run),

@@ -46,7 +46,7 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	}
 	// An agent reads the same files as a server, and does not start with a server's settings.
 	p.addIf(!b.store.IsAgent(), text, func(ctx context.Context) error { return b.switchK3s(ctx, t.single) })
-	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if its own differ", b.unlockK3s)
+	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if it has different ones", b.unlockK3s)
 	starts := b.hasK3s && (t.from.Kind != "" || !b.waitsForFounders())
 	p.addIf(starts, "start k3s and check that it sees its objects", b.startOnMember)
 	p.addIf(t.from.Kind == k3s.OwnEtcd && !t.follows, "remove the etcd role from the nodes", b.releaseNodes)

@@ -98,7 +98,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 		_, _ = datadir.Erase(aside) // what stays is named below
 	}
 	if err := os.Remove(aside); err != nil && !errors.Is(err, os.ErrNotExist) {
-		b.say("The data directory's old files are kept in %s; look at them before you delete them.", aside)
+		b.say("The data directory's old files are kept in %s; check them before you delete them.", aside)
 	}
 	return errors.Join(err, safefile.SyncDir(dir))
 }

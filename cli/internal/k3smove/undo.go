@@ -49,7 +49,8 @@ func (b *board) readRecord() error {
 		err = json.Unmarshal(data, &b.stored)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s cannot be read: %w; delete it, but --undo will then not work", b.recordFile(), err)
+		return fmt.Errorf("%s cannot be read: %w. You can delete that file, but --undo will then not work",
+			b.recordFile(), err)
 	}
 	return nil
 }

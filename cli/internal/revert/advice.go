@@ -24,7 +24,8 @@ func (p *planner) addAdvice(ctx context.Context) error {
 	for _, s := range p.Steps {
 		switch resource := s.path.resource; {
 		case s.reactivatesNamespace():
-			s.advise("Kubernetes does not retry Pods that it refused during the deletion. If some stay missing:",
+			s.advise("Kubernetes may not recreate Pods that it refused during the deletion. "+
+				"If some Pods stay missing, run:",
 				"rollout", "restart", "deployments,daemonsets", "-n", s.path.name)
 		case s.Action == Delete && resource == "horizontalpodautoscalers":
 			if err := p.adviseToScale(ctx, s); err != nil {

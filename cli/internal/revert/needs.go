@@ -173,7 +173,7 @@ func (p *planner) leaveOutDependents() {
 			case s.isRollout():
 				s.leaveQuietly(madeByControllers)
 			default:
-				s.refuse("it needs "+objectName(s.order.after[i].Key)+", which does not come back", s.manifest()...)
+				s.refuse("it needs "+objectName(s.order.after[i].Key)+", which is not restored", s.manifest()...)
 			}
 			again = true
 		}

@@ -296,12 +296,12 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 		err = p.bringAlong(ctx, s, key)
 	case now == nil:
 		s.unbind = true
-		s.Note = "the data of its volume " + name + " is deleted, and does not come back; " +
+		s.Note = "the data of its volume " + name + " is deleted, and cannot be restored; " +
 			"the claim gets an empty volume"
 	case now.Spec.ClaimRef.UID != "" && now.Spec.ClaimRef.UID != s.then.Metadata.UID:
 		s.leave("another claim has its volume " + name + " now: use that claim, or create a new one with kubectl")
 	case now.Spec.PersistentVolumeReclaimPolicy == "Delete" || now.isBeingDeleted():
-		s.Note = "Kubernetes is deleting its volume " + name + "; data that is already deleted does not come back"
+		s.Note = "Kubernetes is deleting its volume " + name + "; files that are already deleted cannot be restored"
 	default:
 		s.Note = "it gets its volume " + name + " again"
 	}

@@ -18,11 +18,11 @@ const madeByControllers = "objects that controllers maintain, such as their Pods
 func neverReverted(key string) string {
 	switch resource := parsePath(key).resource; {
 	case bookkeeping.MatchString(key):
-		return "keys that Kubernetes keeps for itself"
+		return "internal keys of Kubernetes"
 	case resource == "events" || resource == "leases":
 		return "Events and Leases"
 	case resource == addresses:
-		return "IPAddresses, which follow their Services"
+		return "IPAddresses, which belong to their Services"
 	}
 	return ""
 }
@@ -38,9 +38,10 @@ func applyKubernetesRules(s *Step) {
 	case s.then != nil && s.then.isUnknown, s.now != nil && s.now.isUnknown:
 		s.refuse("limpet does not know the format of its value, and so cannot check it; use kubectl or Helm")
 	case s.then.isBeingDeleted():
-		s.leave("its deletion had already begun at that time; limpet revert without a time shows when")
+		s.leave("it was already being deleted at that time. To see when the deletion began, " +
+			"run limpet revert without a time")
 	case s.path.isRecord() && s.then.runningCommand() != "":
-		s.refuse("Helm was running at that time; limpet revert without a time shows when it began")
+		s.refuse("a Helm command was running at that time. To see when it began, run limpet revert without a time")
 	case s.Action == Create:
 		applyCreateRules(s)
 	case s.Action == Change:
@@ -48,7 +49,7 @@ func applyKubernetesRules(s *Step) {
 	case s.now.isBeingDeleted():
 		s.leaveQuietly("newer objects that are being deleted")
 	case needsCleanup(s.path, s.now):
-		s.leave("it was created later, but only kubectl can delete it and its contents")
+		s.leave("it was created later, but revert cannot safely delete it and its contents; use kubectl")
 	}
 }
 
@@ -95,9 +96,9 @@ func applyCreateRules(s *Step) {
 	case runsOnce && !s.then.hasFinished():
 		s.leave("it had not finished at that time, and would run again", s.manifest()...)
 	case s.path.resource == volumes && s.then.Spec.PersistentVolumeReclaimPolicy == "Delete":
-		s.leave("its data was deleted with it, and does not come back: restore your own copy of the files")
+		s.leave("its files were deleted with it, and revert cannot restore them: use your own backup of the files")
 	case s.path.resource == volumes:
-		s.Note = "the data is back only if it is still on the disk"
+		s.Note = "revert does not restore its files, but they may still be on the disk"
 	}
 }
 

@@ -73,8 +73,8 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},
 			&cli.StringSliceFlag{Name: "san", Usage: "host name or address; may be repeated, or comma-separated"},
-			&cli.StringFlag{Name: "out", Usage: "write PREFIX.crt and PREFIX.key; - prints the " +
-				"certificate, then its key", Required: true},
+			&cli.StringFlag{Name: "out", Usage: "write the files PREFIX.crt and PREFIX.key; with -, " +
+				"print the certificate and its key instead", Required: true},
 			browserFlag(),
 			forceFlag(),
 		},

@@ -41,7 +41,7 @@ func K3sCommand() *cli.Command {
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "certs", Usage: "directory for the certificate files", Value: "/etc/rancher/k3s"},
 			&cli.StringFlag{Name: "cn", Usage: "common name of the certificate; if authentication is enabled, this is the user", Value: "k3s"},
-			&cli.StringFlag{Name: "datastore-cafile", Usage: "CAs for the members' certificates"},
+			&cli.StringFlag{Name: "datastore-cafile", Usage: "file with the CA certificates that verify the members"},
 			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate for k3s"},
 			&cli.StringFlag{Name: "datastore-keyfile", Usage: "private key for --datastore-certfile"},
 			&cli.BoolFlag{Name: "single-server", Usage: "k3s has only one server: turn off its leader elections"},

@@ -32,7 +32,7 @@ func (r *Report) assessDamage(name string, d *DamageReport) {
 	if d == nil {
 		return
 	}
-	f := finding.DiskDamage.About(name, name+" has damage from its previous disk.")
+	f := finding.DiskDamage.About(name, name+" has corrupt data that was copied from its previous disk.")
 	if d.Found > 0 {
 		f.Text = fmt.Sprintf("The disk of %s has corrupted or lost data: %d found, %d repaired, the last on %s.",
 			name, d.Found, d.Repaired, d.LastFound.Format(time.DateOnly))
@@ -154,9 +154,10 @@ func (d DiskHealth) findings(databaseBytes int64) (out finding.List) {
 		add(finding.UnsafeMount,
 			"is in memory ("+cmp.Or(d.Memory, d.FileSystem)+"), so its data is lost when the machine stops.")
 	case d.MayBeMemory:
-		add(finding.UnsafeMount.Unknown(), "is an overlay whose upper directory is not visible, and may be in memory.")
+		add(finding.UnsafeMount.Unknown(), "is an overlay file system, "+
+			"and limpet cannot tell whether its writes stay only in memory.")
 	case d.IsUnknown:
-		add(finding.DiskUnknown, "could not be traced to a device.")
+		add(finding.DiskUnknown, "cannot be identified.")
 	}
 	switch d.FileSystem {
 	case "vfat", "exfat", "ext2":

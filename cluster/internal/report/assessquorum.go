@@ -137,7 +137,7 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		f.Remedy, f.Command = "Add a third node, or a witness on a NAS or a router:", InviteCommand
 	case r.Spare == 0:
 		f.Text = "Without " + strings.Join(lost, " and ") + ", one more failure stops the cluster."
-		f.Remedy = "Do not restart or upgrade another member until all work again."
+		f.Remedy = "Do not restart or upgrade another member until all members are healthy again."
 	case len(together) == voters: // a trial
 		f = r.survivesLoss("The cluster tolerates the loss of any one member, but all run on the same machine.")
 	case len(together) > r.Spare && !net.ParseIP(host).IsLoopback(): // loopback beside other addresses is a tunnel
@@ -167,7 +167,7 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 		r.add(f)
 	}
 	if witness >= 0 && len(lost) == 0 && voters > 2 && voters%2 == 0 {
-		text := fmt.Sprintf("%d nodes tolerate just as many failures without a witness.", voters-1)
+		text := fmt.Sprintf("With %d nodes, the witness adds no fault tolerance.", voters-1)
 		r.add(finding.NeedlessWitness.Run("limpet member remove " + r.Members[witness].ID).New(text))
 	}
 }
@@ -243,7 +243,8 @@ func (r *Report) assessMember(m *MemberReport) {
 		r.add(transferFinding(name, m.Transfer))
 	}
 	if m.HasLostWrites && m.Health == nil { // else it has a finding with the details
-		kind := finding.LostWrites.Advise("To see where these writes are, run this on that node:").Run("limpet status")
+		kind := finding.LostWrites.Advise("To see where these writes are kept, " +
+			"run this on that node:").Run("limpet status")
 		r.add(kind.About(name, "The cluster has lost acknowledged writes, which "+name+" still has."))
 	}
 }

@@ -101,7 +101,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"https", func(c *Config) { c.ListenClientURLs = []string{"https://127.0.0.1:2379"} },
-			"TLS key/cert (--cert-file, --key-file) must be provided for client url https://127.0.0.1:2379 with HTTPS scheme; --auto-tls makes them",
+			"TLS key/cert (--cert-file, --key-file) must be provided for " +
+				"client url https://127.0.0.1:2379 with HTTPS scheme; or use --auto-tls",
 		},
 		{"https with a certificate", func(c *Config) {
 			c.ListenClientURLs, c.ClientTLS.Cert, c.ClientTLS.Key = []string{"https://127.0.0.1:2379"}, "c", "k"
@@ -121,7 +122,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"the second of two", func(c *Config) { c.ListenClientURLs = []string{"http://127.0.0.1:1", "unixs:///run/x"} },
-			"TLS key/cert (--cert-file, --key-file) must be provided for client url unixs:///run/x with HTTPS scheme; --auto-tls makes them",
+			"TLS key/cert (--cert-file, --key-file) must be provided for " +
+				"client url unixs:///run/x with HTTPS scheme; or use --auto-tls",
 		},
 		{
 			"a path", func(c *Config) { c.ListenClientURLs = []string{"http://127.0.0.1:2379/v3"} },
@@ -146,7 +148,8 @@ func TestValidate(t *testing.T) {
 		},
 		{
 			"metrics URL", func(c *Config) { c.ListenMetricsURLs = []string{"https://127.0.0.1:9000"} },
-			"client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url https://127.0.0.1:9000; --auto-tls makes them",
+			"client TLS key/cert (--cert-file, --key-file) must be provided for " +
+				"metrics secure url https://127.0.0.1:9000; or use --auto-tls",
 		},
 		// TLS.
 		{"a certificate without a key", func(c *Config) { c.ClientTLS.Cert = "c" }, `--cert-file and --key-file must both be present: got "c" and ""`},

@@ -19,34 +19,38 @@ func FlagsOf(c *Config) Flags {
 			"directory for this member's data and identity (default: default.limpet, or NAME.limpet with --name)"),
 		onMember.flag("wal-dir", &c.WALDir, Public|Path, "directory for the raft log, for example on its own disk; "+
 			"cannot be changed after the first start (default: the data directory)"),
-		onMember.flag("snapshot-count", &c.SnapshotCount, Public, "log entries after which the log may be trimmed"),
+		onMember.flag("snapshot-count", &c.SnapshotCount, Public, "number of new entries after which the raft log "+
+			"may be trimmed"),
 		onMember.flag("max-log-bytes", &c.MaxLogBytes, Public|Bytes,
-			"maximum size of the raft log on disk, such as 64MiB; "+
-				"a quarter of this size is kept so that slow members can catch up"),
+			"maximum size of the raft log on disk, such as 64MiB. When limpet trims the log, "+
+				"it keeps a quarter of this size, so that slow members can catch up"),
 		onMember.flag("hold-renewals", &c.HoldRenewals, Public,
-			"how long Kubernetes Lease renewals wait to share a flush: off, a duration up to 900ms, or auto (900ms "+
-				"if any member is on an SD card or eMMC); the shortest value among the members applies"),
-		onMember.flag("heartbeat-interval", &c.Heartbeat, Public|Milliseconds, "only used to check that "+
-			"--election-timeout is at least five times as long; "+
-			"the actual interval is a tenth to a fifth of the election timeout"),
+			"how long to delay Kubernetes Lease renewals, so that several share one disk flush: off, auto, or a "+
+				"duration up to 900ms. auto means 900ms if any member is on an SD card or eMMC. If members differ, "+
+				"the shortest value applies"),
+		onMember.flag("heartbeat-interval", &c.Heartbeat, Public|Milliseconds, "accepted for compatibility with "+
+			"etcd; must be at most a fifth of --election-timeout. "+
+			"limpet derives its own heartbeat interval from that timeout"),
 		onMember.flag("election-timeout", &c.Election, Public|Milliseconds,
-			"time without a leader before an election starts; the minimum lease TTL is 1.5 times this"),
+			"how long a member waits for the leader before it starts an election. "+
+				"The minimum lease TTL is 1.5 times this timeout"),
 		onMember.flag("corrupt-check-time", &c.CompareEvery, Public,
-			"interval between corruption checks, which compare the members' data part by part; 0 disables them"),
+			"interval between corruption checks, which compare the members' data; 0 disables the checks"),
 		onClients.flag("listen-client-urls", &c.ListenClientURLs, Public|Common, "URLs to listen on for clients"),
 		onClients.flag("listen-client-http-urls", &c.ListenClientHTTPURLs, Public,
 			"URLs to listen on for HTTP clients; --listen-client-urls then serves only gRPC"),
 		onClients.flag("cors", &c.CORS, Private,
 			"origins allowed to send cross-origin requests, as http://host:port; * for all (default: none)"),
-		onClients.flag("host-whitelist", &c.HostWhitelist, Private, "hostnames that HTTP clients may use without "+
-			"TLS, to prevent DNS rebinding; * for all (default: any for programs; for browsers, see --ui-hosts)"),
+		onClients.flag("host-whitelist", &c.HostWhitelist, Private, "hostnames that plain HTTP requests may use, "+
+			"which prevents DNS rebinding; * allows all (default: programs may use any name, "+
+			"and browsers the names described at --ui-hosts)"),
 		onClients.flag("advertise-client-urls", &c.AdvertiseClientURLs, Public|OfBoard|Common,
 			"client URLs that this member advertises to clients"),
 		onClients.flag("socket-reuse-port", &c.ReusePort, Private,
 			"let another process listen on the same ports, for example during an upgrade"),
 		onClients.flag("grpc-server", &c.GRPCServer, Public,
-			"wire (limpet's gRPC server) or classic (grpc-go's server, needs more CPU); "+
-				"try classic if a client fails with wire"),
+			"which gRPC server to use: wire is limpet's own, and classic is grpc-go, which needs more CPU. "+
+				"Try classic if a client fails with wire"),
 		onClients.flag("max-concurrent-streams", &c.MaxStreams, Public, "maximum concurrent streams per client"),
 		onClients.flag("grpc-keepalive-min-time", &c.KeepaliveMinTime, Private,
 			"minimum interval between a client's pings"),
@@ -59,14 +63,14 @@ func FlagsOf(c *Config) Flags {
 		onEtcdCluster.flag("initial-advertise-peer-urls", &c.AdvertisePeerURLs, Public|OfBoard,
 			"peer URLs that this member advertises to other members"),
 		onLimpetCluster.flag("cluster-name", &c.ClusterName, Public|Shared|Common,
-			"name of the cluster, such as its site; "+
-				"a new member joins only a cluster of that name, and a restore uses the name to find the backup"),
-		onLimpetCluster.flag("k3s", &c.K3s, Public, "the cluster is a k3s datastore: new members must require client "+
-			"certificates, and this machine backs up its k3s files; set by limpet k3s setup"),
+			"name of the cluster, such as its location. A new member joins only a cluster with this name, "+
+				"and a restore uses the name to find the backup"),
+		onLimpetCluster.flag("k3s", &c.K3s, Public, "marks the cluster as a k3s datastore; limpet k3s setup sets "+
+			"this flag. New members must then require client certificates, and this machine backs up its k3s files"),
 		onLimpetCluster.flag("token", &c.Token, Secret,
-			"the cluster's shared secret, at least 32 hexadecimal digits; encrypts all traffic between members; "+
-				"LIMPET_TOKEN and --token-file are safer (default: the token in the data directory, which the "+
-				"first member generates)"),
+			"the cluster's shared secret, which encrypts all traffic between members; at least 32 hexadecimal "+
+				"digits. LIMPET_TOKEN and --token-file are safer than this flag (default: "+
+				"the token in the data directory, which the first member generates)"),
 		onLimpetCluster.flag("token-file", &c.TokenFile, Private|Path|Common, "file that holds the token"),
 		onLimpetCluster.flag("join", &c.Join, Public|FormsCluster|Common,
 			"gossip addresses of members to join, as host or host:port"),
@@ -75,7 +79,7 @@ func FlagsOf(c *Config) Flags {
 		onLimpetCluster.flag("bootstrap-expect", &c.BootstrapExpect, Public|FormsCluster|Common,
 			"start a new cluster when this many members without data have found each other"),
 		onLimpetCluster.flag("expect-witness", &c.ExpectWitness, Public|FormsCluster|Common,
-			"expect a witness (see limpet witness --help); limpet status and an alert remind you until it has joined"),
+			"warn in limpet status, and with an alert, until a witness has joined; see limpet witness --help"),
 		onLimpetCluster.flag("witness-address", &c.WitnessAddress, Public|FormsCluster,
 			"host or host:port of a witness that cannot reach this member; the member then connects to the witness"),
 		onLimpetCluster.flag("gossip-address", &c.GossipAddress, Public, "host:port for gossip, TCP and UDP (default: "+
@@ -101,8 +105,8 @@ func FlagsOf(c *Config) Flags {
 		onEtcdCluster.flag("discovery-endpoints", &c.DiscoveryEndpoints, Private|FormsCluster,
 			"refused, like --discovery"),
 		onUnsafe.flag("force-new-cluster", &c.ForceNewCluster, Public|FormsCluster,
-			"make this member a standalone cluster with all its data, like limpet recover but without confirmation; "+
-				"use only if the other members are permanently lost"),
+			"turn this member into a standalone cluster that keeps all its data. Unlike limpet recover, "+
+				"it asks for no confirmation. Use it only if the other members are permanently lost"),
 		onUnsafe.flag("unsafe-no-fsync", &c.NoFsync, Public,
 			"do not flush writes to disk; a power failure can destroy data; for tests only"),
 		onUsers.flag("auth-token", &c.Login.Token, Private|Shared,
@@ -118,13 +122,13 @@ func FlagsOf(c *Config) Flags {
 			"maximum size of one request, such as 2MiB"),
 		onCompaction.flag("auto-compaction-mode", &c.AutoCompactionMode, Public|Shared, "periodic or revision"),
 		onCompaction.flag("auto-compaction-retention", &c.AutoCompactionRetention, Public|Shared|Common,
-			"history to keep: a duration or a number of hours; in revision mode, a number of revisions; "+
+			"how much history to keep: a duration or a number of hours, or in revision mode a number of revisions. "+
 				"0 keeps everything"),
 		onLogging.flag("listen-metrics-urls", &c.ListenMetricsURLs, Public|Common, "extra URLs for metrics and health"),
 		onLogging.flag("notify-url", &c.NotifyURL, Secret|Common,
-			"webhook, such as https://ntfy.sh/TOPIC, for plain-text notifications; limpet sends a test message, and "+
-				"then a message whenever limpet doctor's verdict changes; "+
-				"the URL is a secret, so LIMPET_NOTIFY_URL or a file is safer"),
+			"webhook for plain-text notifications, such as https://ntfy.sh/TOPIC. limpet sends a test message, and "+
+				"then a message whenever the verdict of limpet doctor changes. The URL is a secret, "+
+				"so prefer LIMPET_NOTIFY_URL or --notify-url-file"),
 		onLogging.flag("notify-url-file", &c.NotifyURLFile, Private|KeyFile, "file that holds the webhook URL"),
 		onClients.flag("enable-v2", &c.V2, Public, "serve etcd's v2 API, under /v2/"),
 		onClients.flag("ui", &c.UI, Public, "serve the web console under /ui/"),
@@ -144,13 +148,14 @@ func FlagsOf(c *Config) Flags {
 		onLogging.flag("enable-pprof", &c.Pprof, Private, "serve Go's profiles under /debug/pprof/"),
 
 		onTLS.flag("cert-file", &c.ClientTLS.Cert, Private|KeyFile,
-			"server certificate for the client port, PEM; like all TLS files, it is reloaded when it changes"),
+			"PEM file with the server certificate for the client port. limpet reloads all TLS files when they change"),
 		onTLS.flag("key-file", &c.ClientTLS.Key, Private|KeyFile, "key for --cert-file"),
 		onTLS.flag("auto-tls", &c.AutoTLS, Public,
-			"serve clients with a certificate from the cluster's CA, which is derived from the token; without a "+
-				"token, this member generates its own CA (limpet cert ca prints the CA)"),
-		onTLS.flag("client-cert-auth", &c.ClientTLS.ClientAuth, Public, "require client certificates (mutual TLS); "+
-			"the trusted CA is --trusted-ca-file if set, else the cluster's CA with --auto-tls, else the system's CAs"),
+			"serve clients with an automatic certificate. Its CA is derived from the cluster's token, "+
+				"or generated if there is no token. limpet cert ca prints the CA"),
+		onTLS.flag("client-cert-auth", &c.ClientTLS.ClientAuth, Public, "require client certificates (mutual TLS). "+
+			"They must come from a CA in --trusted-ca-file. Without that flag, "+
+			"limpet trusts the cluster's CA if --auto-tls is set, and otherwise the system's CAs"),
 		onTLS.flag("trusted-ca-file", &c.ClientTLS.TrustedCA, Private|KeyFile,
 			"CAs for client certificates; implies --client-cert-auth"),
 		onTLS.flag("client-crl-file", &c.ClientTLS.CRL, Private|KeyFile,
@@ -160,7 +165,8 @@ func FlagsOf(c *Config) Flags {
 		onTLS.flag("client-cert-allowed-cn", &c.ClientTLS.AllowedCNs, Private, "accept only client certificates with "+
 			"one of these common names; etcd has this setting only in its configuration file"),
 		onTLS.flag("peer-cert-file", &c.PeerTLS.Cert, Private|KeyFile,
-			"certificate for https peer URLs, PEM; it must allow both server and client authentication"),
+			"PEM file with the certificate for https peer URLs; "+
+				"the certificate must allow both server and client authentication"),
 		onTLS.flag("peer-key-file", &c.PeerTLS.Key, Private|KeyFile, "key for --peer-cert-file"),
 		onTLS.flag("peer-client-cert-file", &c.PeerTLS.CallerCert, Private|KeyFile,
 			"certificate for outgoing connections to other members (default: --peer-cert-file)"),
@@ -191,13 +197,13 @@ func FlagsOf(c *Config) Flags {
 		onSnapshots.flag("snapshot-retention", &c.Snapshots.Retention, Public,
 			"how many snapshots of this member to keep, in the directory and in the bucket"),
 		onSnapshots.flag("snapshot-dir", &c.Snapshots.Dir, Public|Path|Common,
-			"directory for snapshots; use another disk, so that they survive a disk failure; s3://bucket/prefix is "+
-				"short for --s3-bucket and --s3-folder (default: snapshots in the data directory)"),
+			"directory or s3://bucket/prefix for snapshots. Use another disk than for the data, "+
+				"so that they survive a disk failure (default: snapshots in the data directory)"),
 		onSnapshots.flag("snapshot-name", &c.Snapshots.Name, Private,
 			"prefix of snapshot names; the member name, the cluster ID and the time are appended"),
 		onSnapshots.flag("snapshot-compress", &c.Snapshots.Compress, Private, "compress snapshots with zstd"),
-		onSnapshots.flag("snapshot-format", &c.Snapshots.Format, Private, "format for etcdctl snapshot save: limpet, "+
-			"or etcd for use with etcdutl; limpet's own snapshots are not affected"),
+		onSnapshots.flag("snapshot-format", &c.Snapshots.Format, Private, "format of the file that etcdctl snapshot "+
+			"save gets: limpet, or etcd if etcdutl must read it. limpet's own snapshots are not affected"),
 		onSnapshots.flag("s3-bucket", &s3.Bucket, Private,
 			"existing bucket in an S3-compatible store; the leader uploads its snapshots there"),
 		onSnapshots.flag("s3-endpoint", &s3.Endpoint, Private, "S3 endpoint, as host:port or URL"),
@@ -219,12 +225,12 @@ func FlagsOf(c *Config) Flags {
 		onSnapshots.flag("s3-skip-ssl-verify", &s3.SkipVerify, Private, "do not verify the S3 endpoint's certificate"),
 		onSnapshots.flag("s3-insecure", &s3.Insecure, Private, "connect to the S3 endpoint with plain http"),
 		onSnapshots.flag("s3-timeout", &s3.Timeout, Private,
-			"how long an upload or download may stall; HTTPS_PROXY and NO_PROXY are used"),
+			"how long an upload or download may stall. S3 connections use HTTPS_PROXY and NO_PROXY"),
 
 		onBackup.flag("backup", &c.Backup.Place, Public|Path|Common,
 			"upload all changes to this backup destination: an existing directory on another disk, or "+
-				"s3://bucket/prefix with the credentials from the --s3 flags; you can append ?endpoint=HOST instead "+
-				"of setting --s3-endpoint"),
+				"s3://bucket/prefix. A bucket uses the credentials of the --s3 flags, "+
+				"and --s3-endpoint unless you append ?endpoint=HOST"),
 		onBackup.flag("backup-interval", &c.Backup.Interval, Public, "maximum time until a change is uploaded"),
 		onBackup.flag("backup-generation", &c.Backup.Generation, Public,
 			"interval between full backups; each one starts a new generation"),

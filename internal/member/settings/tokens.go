@@ -90,7 +90,7 @@ func givenTokenDamage(given *trust.Token, err error, stored *datadir.Tokens) err
 		return err
 	}
 	if err == nil && given != nil && stored.Resembles(*given) {
-		return errors.New("it differs in one digit from a token of this member")
+		return errors.New("it differs from a stored token in only one digit")
 	}
 	return nil
 }

@@ -276,10 +276,12 @@ func (c *Config) checkTLS() error {
 		return nil
 	}
 	if u := clientport.FirstTLS(slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs)); u != "" {
-		return fmt.Errorf("TLS key/cert (--cert-file, --key-file) must be provided for client url %s with HTTPS scheme; --auto-tls makes them", u)
+		return fmt.Errorf("TLS key/cert (--cert-file, "+
+			"--key-file) must be provided for client url %s with HTTPS scheme; or use --auto-tls", u)
 	}
 	if u := clientport.FirstTLS(c.ListenMetricsURLs); u != "" {
-		return fmt.Errorf("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url %s; --auto-tls makes them", u)
+		return fmt.Errorf("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url %s; "+
+			"or use --auto-tls", u)
 	}
 	return nil
 }

@@ -196,7 +196,7 @@ func (t *Transport) sendImage(
 	defer func() { _ = image.Close() }() // it was only read
 	req.Size = size
 	s.update(func() { s.transfer.Bytes = size })
-	t.cfg.Logger.Info("sending the whole database to a member: the log no longer has all entries that it needs",
+	t.cfg.Logger.Info("sending the whole database to a member, since it is too far behind to catch up from the log",
 		"member", string(id), "bytes", size)
 	err = t.callWithImage(s.ctx, id, at, &req, resp, countingImage{image, s})
 	t.NoteCall(id, time.Time{}, false, err)

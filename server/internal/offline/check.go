@@ -293,7 +293,7 @@ func (c *checker) advise(ofMember int) {
 	if len(c.Findings) > ofMember {
 		advise("Take a new snapshot (limpet snapshot save), and remove the damaged ones (limpet snapshot delete).")
 	}
-	advise("Replace the disk: one that has corrupted data will do it again.")
+	advise("Replace the disk, because it is likely to corrupt data again.")
 }
 
 // SalvageCommand returns the command line that salvages a data directory, for messages.

@@ -156,11 +156,12 @@ func (c *revisionChooser) auto() error {
 		return nil
 	}
 	if startrev.UsesClock(c.now) {
-		c.notef("found no trace of an earlier restore; if there was one, " +
-			"only this machine's clock keeps the new revisions above those of that restore")
+		c.notef("found no trace of an earlier restore. If there was one, this machine's clock must be correct, " +
+			"or revisions may be reused")
 		return nil
 	}
-	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s); if there was one, revisions may go back",
+	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s). If you have restored before, "+
+		"revisions may go back",
 		c.now.UTC().Format("2006-01-02 15:04 MST"))
 	return nil
 }
@@ -200,8 +201,8 @@ func (c *revisionChooser) checkFixed(highest startrev.Trace) {
 			"clients that have seen that revision miss changes until they are restarted",
 			start, highest.Revision, highest.Where)
 	case c.bump > 0 && highest.Revision <= c.rev:
-		c.notef("found no trace of an earlier restore; if there was one, " +
-			"--bump-revision must be larger than in that restore")
+		c.notef("found no trace of an earlier restore. If you have restored before, " +
+			"--bump-revision must be larger than it was then")
 	}
 }
 

@@ -80,8 +80,8 @@ func (g *loginGuard) secure(
 	}
 	if !rules.Enabled() {
 		changes = append(changes, &pb.AuthEnableRequest{})
-		report.addf("the record that says whether authentication is on is lost or old, so it was turned ON: " +
-			"if it was off, run limpet etcdctl --user root auth disable")
+		report.addf("the authentication setting is lost or outdated, so authentication was turned ON. If it was off, " +
+			"run limpet etcdctl --user root auth disable")
 	}
 	next := rules
 	for _, change := range changes {
