@@ -32,6 +32,7 @@ a token already, pass it to each node in LIMPET_TOKEN.
 The script looks for the binary in this order: in BIN_DIR, if INSTALL_LIMPET_SKIP_DOWNLOAD is
 true; in the checkout that has this script, which it builds with Go; in a file named limpet or
 limpet-linux-ARCH next to this script; on the release mirror that this script came from.
+With INSTALL_LIMPET_VERSION or INSTALL_LIMPET_MIRROR, it skips the checkout and that file.
 
 Flags and LIMPET_* variables are written into /etc/limpet/config.yaml. A later run only changes
 the settings that you give it. The token goes into /etc/limpet/token, which only the
@@ -956,8 +957,8 @@ install_witness() {
 	enable_service
 	start_service
 	if [ -n "$STARTED" ] || is_running; then
-		"$BIN" after-witness-install "$BIN" "$(setting listen-status-address)" || is_running ||
-			fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
+		"$BIN" after-witness-install "$BIN" "$(setting listen-status-address)"
+		is_running || fatal "$NAME has stopped: see its log. If it was removed from its cluster, run $NAME-uninstall.sh, and install it again"
 	else
 		info "$NAME is installed, but was not started"
 	fi

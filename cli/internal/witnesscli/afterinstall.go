@@ -23,33 +23,36 @@ func AddAfterInstall(app *cli.App) {
 	app.Commands = append(app.Commands, &cli.Command{
 		Name: "after-witness-install", Hidden: true, SkipFlagParsing: true,
 		Action: func(c *cli.Context) error {
-			return reportStart(c.App.Writer, c.App.ErrWriter, c.Args().First(), c.Args().Get(1), fetch)
+			reportStart(c.App.Writer, c.App.ErrWriter, c.Args().First(), c.Args().Get(1), fetch)
+			return nil
 		},
 	})
 }
 
-// reportStart waits until the witness has its vote, and otherwise says what to do. It returns an error only if the
-// witness does not answer. Its lines look like those of install.sh, since they stand among them.
-func reportStart(out, warnings io.Writer, program, address string, fetch func(string) (*witness.Status, error)) error {
+// reportStart waits until the witness has its vote, and otherwise says what to do. Its lines look like those of
+// install.sh, since they stand among them.
+func reportStart(out, warnings io.Writer, program, address string, fetch func(string) (*witness.Status, error)) {
 	info := func(text string) { _, _ = fmt.Fprintln(out, "[INFO]  "+text) }
+	warn := func(text string) { _, _ = fmt.Fprintln(warnings, "[WARN]  "+text) }
 	command := program + " witness status"
 	switch {
 	case strings.EqualFold(address, "off"):
 		info("the witness is running. To see whether it has joined, run limpet status on a member")
-		return nil
+		return
 	case address == "":
-		address = ":" + witnessStatusPort
+		address = "127.0.0.1:" + witnessStatusPort
 	default:
 		command += " --address " + address
 	}
 	info("waiting for the members")
 	s, err := awaitVote(func() (*witness.Status, error) { return fetch(address) })
 	if err != nil {
-		return err
+		warn("the witness does not answer at " + address + ": see its log")
+		return
 	}
 	if s.Voter && isConnected(s) {
 		info("the witness has joined its cluster, and has a vote. To see its state: " + command)
-		return nil
+		return
 	}
 	advice := "the witness has not reached a member yet, and keeps trying. Check that the members are running, and " +
 		"that this machine can connect to their peer port, usually 2380. If their addresses or their token have " +
@@ -59,10 +62,9 @@ func reportStart(out, warnings io.Writer, program, address string, fetch func(st
 		advice = "the witness has reached a member, but has no vote yet, and keeps trying. Two members must be " +
 			"running, all members must be upgraded, and there must be no other witness. Run limpet status on a member"
 	}
-	err = printWitnessStatus(out, s)
-	_, _ = fmt.Fprintln(warnings, "[WARN]  "+advice)
+	_ = printWitnessStatus(out, s)
+	warn(advice)
 	info("To see whether it is still waiting: " + command)
-	return err
 }
 
 // awaitVote returns the first status with a vote and a connection, or the last result within the time limit.

@@ -15,10 +15,10 @@ func TestReportStart(t *testing.T) {
 	const never = time.Hour
 	texts := map[string]string{}
 	for name, c := range map[string]struct {
-		address                  string
-		connectsAt, votesAt      time.Duration
-		stopsAt, endsAt          time.Duration
-		wantsWarning, wantsError bool
+		address             string
+		connectsAt, votesAt time.Duration
+		stopsAt, endsAt     time.Duration
+		wantsWarning        bool
 	}{
 		"votes at once": {stopsAt: never},
 		"votes later":   {address: "[::1]:9", votesAt: 12 * time.Second, stopsAt: never, endsAt: 12 * time.Second},
@@ -26,7 +26,7 @@ func TestReportStart(t *testing.T) {
 		"reaches no member": {
 			connectsAt: never, votesAt: never, stopsAt: never, endsAt: connectLimit, wantsWarning: true,
 		},
-		"is removed":         {votesAt: never, stopsAt: time.Second, endsAt: voteLimit, wantsError: true},
+		"is removed":         {votesAt: never, stopsAt: time.Second, endsAt: voteLimit, wantsWarning: true},
 		"has no status port": {address: "OFF"},
 	} {
 		testtime.Simulate(t, func(t *testing.T) {
@@ -40,10 +40,10 @@ func TestReportStart(t *testing.T) {
 				return &witness.Status{ID: "1", Name: "nas", Voter: age >= c.votesAt, Boards: boards}, nil
 			}
 			var out, warnings strings.Builder
-			err := reportStart(&out, &warnings, "limpet", c.address, fetch)
+			reportStart(&out, &warnings, "limpet", c.address, fetch)
 			took := time.Since(began) // in simulated time
-			if took != c.endsAt || (err != nil) != c.wantsError || (warnings.Len() > 0) != c.wantsWarning {
-				t.Errorf("%s: got the error %v and the warnings %q after %v, want %+v", name, err, &warnings, took, c)
+			if took != c.endsAt || (warnings.Len() > 0) != c.wantsWarning {
+				t.Errorf("%s: got the warnings %q after %v, want %+v", name, &warnings, took, c)
 			}
 			texts[name] = out.String() + warnings.String()
 		})
