@@ -191,8 +191,9 @@ groups:
         annotations:
           summary: 'The database of {{ $labels.instance }} is at {{ $value | humanizePercentage }} of its quota'
           description: >-
-            At 100 % the cluster raises the alarm NOSPACE and refuses writes. Compact, or raise
-            --quota-backend-bytes. limpet help schema has a query that shows the size of each key prefix.
+            At 100 % the cluster raises the alarm NOSPACE and refuses writes. Raise --quota-backend-bytes, or run
+            limpet compact --force, which removes all history.
+            limpet help schema has a query that shows the size of each key prefix.
 
       - alert: LimpetClientsRefused
         expr: |
@@ -337,7 +338,8 @@ groups:
           summary: 'The continuous backup of {{ $labels.job }} is overdue for verification'
           description: It is not known whether the backup can be restored. limpet status has the reason; limpet backup verify reads it now.
 
-      # This covers all that limpet doctor looks at. The rules above name the most urgent causes sooner.
+      # This covers doctor's findings about the cluster, but not its test write or its checks of the local machine.
+      # The rules above name the most urgent causes sooner.
       - alert: LimpetNeedsAttention
         expr: max by (job) (limpet_verdict{job=~"limpet.*"}) > 0
         for: 15m
