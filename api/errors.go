@@ -38,8 +38,8 @@ var wireErrors = []struct{ inner, wire error }{
 	{txn.ErrPeerURLExists, rpctypes.ErrGRPCPeerURLExist},
 	{txn.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
 	{txn.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
-	{txn.ErrLastBoard, status.Error(codes.FailedPrecondition, "limpet: only the witness would be left, "+
-		"and it has no database: add another node first")},
+	{txn.ErrLastBoard, status.Error(codes.FailedPrecondition, "limpet: the witness would be the only voter, "+
+		"and it has no database: add another node first, and wait until it is a voter")},
 	{auth.ErrRootUserMissing, rpctypes.ErrGRPCRootUserNotExist},
 	{auth.ErrRootRoleMissing, rpctypes.ErrGRPCRootRoleNotExist},
 	{auth.ErrUserExists, rpctypes.ErrGRPCUserAlreadyExist},

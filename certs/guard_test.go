@@ -282,7 +282,7 @@ func TestCallerCertificate(t *testing.T) {
 }
 
 // TestFilesChange checks that replaced files are used from the next handshake on. If a file is damaged, its last
-// good content keeps using, and the error is logged once.
+// good content stays in use, and the error is logged once.
 func TestFilesChange(t *testing.T) {
 	ca, next := certtest.NewCA(t, "ours"), certtest.NewCA(t, "next")
 	server := ca.Issue(certtest.Leaf{CN: "old", Names: []string{"127.0.0.1"}})

@@ -128,8 +128,8 @@ func TestCommandsReadBackup(t *testing.T) {
 	m.want("history a --since 3", ",4 put,8 put,11 put,"+readsBackup)
 	m.want("history a --since 1h", ",2 create,4 put,8 put,11 put,"+readsBackup)
 
-	m.want("undelete gone", "restored gone at revision 12, with the 1 bytes of revision 6\n"+readsBackup)
-	m.want("undelete b --force --dry-run", "this would restore b, with the 1 bytes of revision 3\n"+readsBackup)
+	m.want("undelete gone", "restored gone at revision 12, to its value from revision 6 (1 byte)\n"+readsBackup)
+	m.want("undelete b --force --dry-run", "this would restore b to its value from revision 3 (1 byte)\n"+readsBackup)
 	m.awaitShipped()
 	m.stop()
 	m.want("get gone --from "+place, "2\n"+readsBackup+"limpet: the backup ends with revision 12 of …")

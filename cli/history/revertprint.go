@@ -166,7 +166,7 @@ func (r *reverter) resultText(complete bool) string {
 	written := r.stepsWith(func(s *revert.Step) bool { return s.Outcome == revert.Written })
 	fmt.Fprintf(&text, "Reverted %s.\n", keysText(len(written)))
 	if r.isUnanswered {
-		text.WriteString("The last write timed out or lost its connection, so it may have taken effect.\n")
+		text.WriteString("The last write was not confirmed, but it may have taken effect.\n")
 	}
 	if n := len(r.stepsWith(func(s *revert.Step) bool { return s.Outcome == revert.DoneByOthers })); n > 0 {
 		fmt.Fprintf(&text, "A controller or another program has reverted %s first.\n", keysText(n))
@@ -181,7 +181,7 @@ func (r *reverter) resultText(complete bool) string {
 	if undo := r.undoCommand(); undo != "" {
 		fmt.Fprintf(&text, "To undo this:\n    %s\n", undo)
 		if n := len(r.stepsWith((*revert.Step).SurvivesUndo)); n > 0 {
-			fmt.Fprintf(&text, "That command leaves %s in place, since only kubectl can delete such objects.\n",
+			fmt.Fprintf(&text, "That command does not delete %s that this revert restored. Use kubectl for that.\n",
 				plural.Count(n, "object"))
 		}
 		if r.lacksBackup() {

@@ -17,6 +17,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
+	"limpet/internal/plural"
 	"limpet/sqlstore"
 )
 
@@ -248,12 +249,13 @@ func printUndeleted(c *cli.Context, key string, done undeleteResult) error {
 	if c.String("output") == "json" {
 		return json.NewEncoder(c.App.Writer).Encode(done)
 	}
-	text := fmt.Sprintf("restored %s at revision %d, with the %d bytes of revision %d", printer.Printable(key), done.Revision, done.Size, done.From)
+	value := fmt.Sprintf("its value from revision %d (%s)", done.From, plural.Count(done.Size, "byte"))
+	text := fmt.Sprintf("restored %s at revision %d, to %s", printer.Printable(key), done.Revision, value)
 	if done.Revision == 0 {
 		text = fmt.Sprintf("%s is already as in revision %d", printer.Printable(key), done.From)
 	}
 	if done.DryRun {
-		text = fmt.Sprintf("this would restore %s, with the %d bytes of revision %d", printer.Printable(key), done.Size, done.From)
+		text = fmt.Sprintf("this would restore %s to %s", printer.Printable(key), value)
 	}
 	if done.LeaseBefore != 0 {
 		text += fmt.Sprintf("; its lease %016x is not restored", done.LeaseBefore)

@@ -547,7 +547,7 @@ func testFacts(t *testing.T) {
 			r.Members = append(r.Members, r.Members[1])
 			d := &r.Members[3]
 			d.ID, d.Name, d.Role, d.Replaces = "4", "d", "learner", "3"
-		}, []string{"[member-away]", "Wait for d ", "!member remove"}},
+		}, []string{"[member-away]", "d will replace c", "!member remove"}},
 		"all founders are there": {func(r *report, _ *board) {
 			*r = report{Name: "a", Waiting: finding.WaitsForForming}
 		}, []string{"[no-cluster]", "!Start the other"}},

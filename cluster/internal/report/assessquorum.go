@@ -214,7 +214,7 @@ func (r *Report) assessMember(m *MemberReport) {
 		}
 		replaces := func(other MemberReport) bool { return other.Answers && other.Replaces == m.ID }
 		if i := slices.IndexFunc(r.Members, replaces); i >= 0 {
-			f.Remedy = "Wait for " + r.Members[i].label() + " to catch up and replace it."
+			f.Remedy = "Wait: " + r.Members[i].label() + " will replace " + name + " when it has caught up."
 		} else if r.mayAdviseRemoval() && m.ID != r.Leader {
 			f.Remedy += " If it is permanently lost, run " + remove + ", or better, replace it:"
 			f.Command = "limpet help board-died/replace-a-board"
