@@ -254,6 +254,28 @@ func TestWitnessReplacesEntriesOfAnOldLeader(t *testing.T) {
 	})
 }
 
+// TestLeaderTakesTheTermOfTheWitness has a board that gets the vote of the witness, and fails before the old leader has
+// heard of it. With its old term, that one would skip an election, and lose the next.
+func TestLeaderTakesTheTermOfTheWitness(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 2)
+		old, next := c.leaderAndFollower()
+		old.put("k", "old")
+		term, rest := old.raft.CurrentTerm(), old.elector.restsUntil.Load()
+		vote := link.Request{Op: link.ForcedVote, Term: term + 1, At: link.Position{Index: 1 << 20, Term: term}}
+		if resp := must(boardLinks{c, next.id}.Link(0).Call(t.Context(), vote)); !resp.Is(link.OK) {
+			t.Fatalf("the witness has not voted: %+v", resp)
+		}
+		next.halt()
+		testtime.Until(t, "the old leader to step down", func() bool { return !old.role.leadsIn(term) })
+		c.leader().put("k", "new")
+		if old.elector.restsUntil.Load() != rest {
+			t.Error("it has skipped an election, as if it had lost its quorum")
+		}
+	})
+}
+
 func TestBoardsThatSeeOnlyTheWitness(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {

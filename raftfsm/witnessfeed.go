@@ -298,8 +298,17 @@ func (f *witnessFeed) exchange(send func() (link.Response, error)) error {
 		return err
 	}
 	if resp.Term > f.term {
+		f.adoptTerm(resp.Term)
 		f.newerTerm.Store(resp.Term)
 		wait.Signal(f.advanced)
 	}
 	return errWitnessRefused
+}
+
+// adoptTerm makes this member a follower in a newer term. After an answer with such a term, hashicorp/raft steps down
+// but keeps the old one, and a witness never calls to correct that. raft does take the term of a request for a vote.
+// It refuses this one, since it names an empty log.
+func (f *witnessFeed) adoptTerm(term uint64) {
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte(witnessAddress(f.id))}
+	f.node.transport.CallSelf(&raft.RequestVoteRequest{RPCHeader: header, Term: term, LeadershipTransfer: true})
 }
