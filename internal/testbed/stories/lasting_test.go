@@ -135,6 +135,8 @@ func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
 		b.member.NotifyURL = "http://" + webhookIP + "/"
 		b.member.AutoCompactionRetention = retention.String()
 		b.member.Election = 4 * time.Second // heartbeats take most of the real time
+		// The simulated clock starts at the real time, so a snapshot at noon could fall into one of the measurements.
+		b.member.Snapshots.Schedule = "off"
 		if tr.hasLongLog {
 			b.member.MaxLogBytes = server.DefaultConfig().MaxLogBytes
 		}
