@@ -38,7 +38,7 @@ func TestBadBucketAddress(t *testing.T) {
 		"s3://":                           "a bucket name",
 		"s3://host:9000/b":                "?endpoint=HOST",
 		"s3://key:hush@b/f":               "a bucket name",
-		"s3://b?secret=hush":              "endpoint=, region= and lookup=",
+		"s3://b?secret=hush":              "accepts only the parameters endpoint=, region= and lookup=",
 		"s3://b?endpoint=":                "needs a value",
 		"s3://b?region=a&region=b":        "twice",
 		"s3://b?lookup=host":              "want auto, dns or path",

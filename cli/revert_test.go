@@ -253,7 +253,8 @@ func TestRevertNamesWhatItsUndoLeaves(t *testing.T) {
 	m := startPastMember(t, sim.TempDir(t), "", "")
 	const key = "/registry/configmaps/shop/a"
 	m.write(key + `={"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","finalizers":["f"]}} ` + key)
-	m.want("revert "+key+" --rev 2 --yes", "…To undo this:…That command does not delete 1 object…")
+	m.want("revert "+key+" --rev 2 --yes", "…To undo this:…That command does not delete 1 object "+
+		"that this revert restored. Use kubectl for that.\n…")
 	m.want("revert "+key+" --rev 3 --delete-all --yes", "…It cannot revert 1 key…")
 }
 
