@@ -42,8 +42,8 @@ func FlagsOf(c *Config) Flags {
 		onClients.flag("cors", &c.CORS, Private,
 			"origins allowed to send cross-origin requests, as http://host:port; * for all (default: none)"),
 		onClients.flag("host-whitelist", &c.HostWhitelist, Private, "hostnames that plain HTTP requests may use, "+
-			"which prevents DNS rebinding; * allows all (default: programs may use any name, "+
-			"and browsers the names described at --ui-hosts)"),
+			"which prevents DNS rebinding; * allows all (default: programs may use any name; for browsers, "+
+			"see --ui-hosts)"),
 		onClients.flag("advertise-client-urls", &c.AdvertiseClientURLs, Public|OfBoard|Common,
 			"client URLs that this member advertises to clients"),
 		onClients.flag("socket-reuse-port", &c.ReusePort, Private,
@@ -151,8 +151,8 @@ func FlagsOf(c *Config) Flags {
 			"PEM file with the server certificate for the client port. limpet reloads all TLS files when they change"),
 		onTLS.flag("key-file", &c.ClientTLS.Key, Private|KeyFile, "key for --cert-file"),
 		onTLS.flag("auto-tls", &c.AutoTLS, Public,
-			"serve clients with an automatic certificate. Its CA is derived from the cluster's token, "+
-				"or generated if there is no token. limpet cert ca prints the CA"),
+			"serve clients with an automatic certificate. limpet derives the CA from the cluster's token. "+
+				"Without a token, this member generates its own CA. To print the CA, run limpet cert ca"),
 		onTLS.flag("client-cert-auth", &c.ClientTLS.ClientAuth, Public, "require client certificates (mutual TLS). "+
 			"They must come from a CA in --trusted-ca-file. Without that flag, "+
 			"limpet trusts the cluster's CA if --auto-tls is set, and otherwise the system's CAs"),
