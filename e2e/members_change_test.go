@@ -138,8 +138,7 @@ func unstartedVoters(t *testing.T, c *side.ClusterPair) {
 	listEverywhere(c)
 }
 
-// listEverywhere returns when members 1 to 3 have applied all changes of the membership. etcd judges a change by
-// what one member has applied, and its leader silently drops a change that comes before it has applied the last one.
+// listEverywhere compares the lists of members 1 to 3.
 func listEverywhere(c *side.ClusterPair) {
 	for n := 1; n <= 3; n++ {
 		c.Members(n).Do(memberList(true))

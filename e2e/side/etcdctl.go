@@ -38,6 +38,9 @@ func (c Etcdctl) Run(ctx context.Context, t *Target) Answer {
 	for _, arg := range c.Args {
 		args = append(args, t.Names.RealText(arg))
 	}
+	if c.AddedMember != 0 {
+		waitForLastChange(ctx, t)
+	}
 	input := func(cmd *exec.Cmd) { cmd.Stdin = strings.NewReader(c.Input) }
 	result := proc.Command{Path: proc.Binary(c.T, c.Binary), Args: args, Setup: input}.Run(c.T)
 	var a Answer

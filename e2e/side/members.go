@@ -8,6 +8,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/e2e/proc"
 )
 
 // Members is a call of the Cluster service. Each server chooses its member IDs and lists the members in their
@@ -21,6 +23,9 @@ type Members struct {
 
 // Run sends the request.
 func (m Members) Run(ctx context.Context, t *Target) Answer {
+	if m.Method != "MemberList" {
+		waitForLastChange(ctx, t)
+	}
 	a := Call{Method: "/etcdserverpb.Cluster/" + m.Method, Request: m.Request, Metadata: m.Metadata}.Run(ctx, t)
 	if len(a.Messages) == 0 {
 		return a
@@ -37,6 +42,19 @@ func (m Members) Run(ctx context.Context, t *Target) Answer {
 		orderMembers(&a, t.Names, list.GetMembers())
 	}
 	return a
+}
+
+// waitForLastChange returns when an etcd is ready for the next change of the membership. Its leader drops a change
+// without an answer until it has applied the last one, which a follower may already have acknowledged. A linearizable
+// read passes the leader's raft loop after that. limpet must answer without such help.
+func waitForLastChange(ctx context.Context, t *Target) {
+	if t.Server.Kind != proc.Etcd {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	// The error does not matter: some tests ask for changes at a learner, without a token, or without a quorum.
+	_, _ = pb.NewClusterClient(t.Conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 }
 
 // orderMembers checks that members are sorted by real ID, and sorts them by neutral ID.
