@@ -21,9 +21,14 @@ import (
 	"limpet/server/datadir"
 )
 
-func (s *ownerStory) wantFinding(b *board, kind finding.Kind) *finding.Finding {
-	s.await(time.Minute, b.name+" to report "+kind.ID, func() bool { return s.findingOf(b, kind) != nil })
-	return s.findingOf(b, kind)
+// wantFinding waits for a finding, and returns it from the same answer. A member that has just yielded to another
+// cluster restarts, and would not answer a second request.
+func (s *ownerStory) wantFinding(b *board, kind finding.Kind) (f *finding.Finding) {
+	s.await(time.Minute, b.name+" to report "+kind.ID, func() bool {
+		f = s.findingOf(b, kind)
+		return f != nil
+	})
+	return f
 }
 
 func (s *ownerStory) wantNoProblem(boards ...*board) {
@@ -82,7 +87,7 @@ func TestOwnerKeepsTheOldCluster(t *testing.T) {
 				}
 				s.wantFinding(s.site[0], finding.StrayMember)
 				if !isGone {
-					s.rejoin(s.site[0], s.findingOf(s.site[1], finding.Superseded).Remedy)
+					s.rejoin(s.site[0], s.wantFinding(s.site[1], finding.Superseded).Remedy)
 					s.awaitServing(s.site...)
 					return
 				}
@@ -105,10 +110,10 @@ func TestWitnessFollowsARestore(t *testing.T) {
 		s.switchOff(s.site[0])
 		time.Sleep(5 * time.Second)
 		s.restore(s.site[0])
-		f := s.wantFinding(s.site[1], finding.Superseded)
+		s.wantFinding(s.site[1], finding.Superseded)
 		s.switchOn(witness)
 		s.observe(30 * time.Second)
-		s.rejoin(s.site[1], f.Command)
+		s.rejoin(s.site[1], s.wantFinding(s.site[1], finding.Superseded).Command)
 		s.awaitServing(s.site...)
 		s.wantNoProblem(s.site...)
 	})
