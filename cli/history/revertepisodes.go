@@ -49,6 +49,12 @@ func (l *episodeList) canReadOn() bool { return !l.isWhole && l.whyNoOlder == ni
 
 func (l *episodeList) hasOlder() bool { return len(l.episodes) > l.shown || l.canReadOn() }
 
+// hasRow reports whether the row with this index has been read. That is not so for the rest of a run of Helm, which
+// may wait for Pods across a compaction, and cannot be undone without its start.
+func (l *episodeList) hasRow(i int) bool {
+	return i < len(l.episodes) && !(l.episodes[i].LacksCommand() && l.episodes[i].MayBeEnd(l.since.Time))
+}
+
 // start returns the moment from which the rows have all changes.
 func (l *episodeList) start() keyhistory.Moment {
 	if rows := l.rows(); len(rows) > 0 && (len(rows) < len(l.episodes) || l.changes.IsFull) {
@@ -85,7 +91,7 @@ func (r *reverter) lastEpisodes() (*episodeList, error) {
 // showMore adds rows to a list that has so many. The backup is slow, so it is read only until it gives one.
 func (r *reverter) showMore(list *episodeList, rows int) {
 	list.shown = rows + listedEpisodes
-	for list.canReadOn() && (len(list.episodes) <= rows || list.inMember && len(list.episodes) <= list.shown) {
+	for list.canReadOn() && (!list.hasRow(rows) || list.inMember && len(list.episodes) <= list.shown) {
 		r.readOn(list)
 	}
 }

@@ -90,7 +90,8 @@ func TestRevertHelm(t *testing.T) {
 		must(t, b.expect(history, helm, "history", "shop"))
 	}
 
-	_, err = b.try(helm, "upgrade", "shop", chart, "--set=word=bad,image=localhost/bad", "--wait", "--timeout=20s")
+	// Helm waits for more than two intervals of compaction, so only the backup has the start of this run.
+	_, err = b.try(helm, "upgrade", "shop", chart, "--set=word=bad,image=localhost/bad", "--wait", "--timeout=35s")
 	if err == nil {
 		t.Fatal("an upgrade to a missing image has succeeded")
 	}

@@ -40,6 +40,9 @@ type helmRun struct {
 	isPending  bool // the run has not ended
 }
 
+// LacksCommand reports whether Helm has written the episode, but the mark with which a run begins is not part of it.
+func (e *Episode) LacksCommand() bool { return e.writer == "helm" && e.command == "" }
+
 func (e *Episode) isRunning(c *change) bool {
 	return e != nil && e.isPending && !e.hasEndedAt(c.time)
 }
