@@ -340,25 +340,6 @@ func TestRevertReadsBackupOnlyWhenAsked(t *testing.T) {
 	m.want("revert --change 3 --yes", "…it was deleted later…limpet revert a --rev 2 …")
 }
 
-// TestRevertFindsStartOfHelmRun compacts while Helm waits for Pods. The rest of that run cannot be undone alone.
-func TestRevertFindsStartOfHelmRun(t *testing.T) {
-	cleanEnv(t)
-	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
-	record := func(number int, status string) string {
-		return fmt.Sprintf(`/registry/secrets/n/sh.helm.release.v1.shop.v%d={"apiVersion":"v1","kind":"Secret",`+
-			`"metadata":{"labels":{"status":%q}}} `, number, status)
-	}
-	m.write(record(1, "pending-install") + record(1, "deployed"))
-	began := m.write(record(2, "pending-upgrade"))
-	rev := m.write("/registry/leases/n/a=1")
-	m.awaitShipped()
-	m.compact(rev)
-	m.write(record(2, "failed"))
-	m.awaitShipped()
-	m.want("revert", fmt.Sprintf("ROW…helm upgrade shop…limpet revert --change %d …", began))
-	m.want(fmt.Sprint("revert --yes --change ", began), "…Reverted 1 key.…")
-}
-
 // TestRevertFindsWhatWorkloadNeeds brings back a Secret whose deletion only the backup has.
 func TestRevertFindsWhatWorkloadNeeds(t *testing.T) {
 	cleanEnv(t)

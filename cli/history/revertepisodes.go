@@ -50,9 +50,9 @@ func (l *episodeList) canReadOn() bool { return !l.isWhole && l.whyNoOlder == ni
 func (l *episodeList) hasOlder() bool { return len(l.episodes) > l.shown || l.canReadOn() }
 
 // hasRow reports whether the row with this index has been read. That is not so for the rest of a run of Helm, which
-// may wait for Pods across a compaction, and cannot be undone without its start.
+// may wait for Pods across a compaction.
 func (l *episodeList) hasRow(i int) bool {
-	return i < len(l.episodes) && !(l.episodes[i].LacksCommand() && l.episodes[i].MayBeEnd(l.since.Time))
+	return i < len(l.episodes) && !l.episodes[i].LacksStart(l.since.Revision, l.since.Time)
 }
 
 // start returns the moment from which the rows have all changes.

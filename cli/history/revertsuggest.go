@@ -25,17 +25,20 @@ func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 		return nil, r.noEpisode(list)
 	}
 	text := r.listText(list)
-	suggestion := "To undo the last one:\n    " + r.commandToUndo(list.episodes[0])
-	if !r.isUnscoped {
-		suggestion += "\nTo roll back to the whole state before it:\n    " + r.commandToGoBack(list.episodes[0])
+	if list.hasRow(0) {
+		text += "To undo the last one:\n    " + r.commandToUndo(list.episodes[0])
+		if !r.isUnscoped {
+			text += "\nTo roll back to the whole state before it:\n    " + r.commandToGoBack(list.episodes[0])
+		}
 	}
+	text = strings.TrimSuffix(text, "\n")
 	switch {
 	case !asks && r.isUnscoped:
-		_, err = fmt.Fprintln(r.c.App.Writer, text+suggestion)
+		_, err = fmt.Fprintln(r.c.App.Writer, text)
 		return nil, err
 	case !asks:
 		const format = "give --change, --at TIME or --rev. The last changes of %s are:\n\n%s"
-		return nil, cmdline.NewUsageError(fmt.Errorf(format, r.scopeText(), text+suggestion))
+		return nil, cmdline.NewUsageError(fmt.Errorf(format, r.scopeText(), text))
 	}
 	return r.askForRow(list)
 }
@@ -98,9 +101,14 @@ func (r *reverter) listText(list *episodeList) string {
 		fmt.Fprintf(&text, ". Older changes cannot be read: %v", list.whyNoOlder)
 	}
 	text.WriteString(".\n")
-	last := len(list.episodes)
-	if last <= list.shown && !list.isWhole && !r.scope.IsOneKey() && list.episodes[last-1].MayBeEnd(list.since.Time) {
-		fmt.Fprintf(&text, "Row %d may show only the last part of a change that began earlier.\n", last)
+	for i, e := range list.rows() {
+		switch {
+		case !list.hasRow(i):
+			fmt.Fprintf(&text, "Row %d may show only the end of a Helm command; undoing it alone can leave "+
+				"the release pending.\nList older changes if there are any, or use helm rollback.\n", i+1)
+		case i == len(list.episodes)-1 && !list.isWhole && !r.scope.IsOneKey() && e.MayBeEnd(list.since.Time):
+			fmt.Fprintf(&text, "Row %d may show only the last part of a change that began earlier.\n", i+1)
+		}
 	}
 	return text.String()
 }

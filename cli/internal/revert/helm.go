@@ -38,10 +38,25 @@ type helmRun struct {
 	record     string // the key with the mark
 	superseded bool
 	isPending  bool // the run has not ended
+	// earlierMark is the revision of a record that was pending before the episode, or may have been; else 0.
+	earlierMark int64
 }
 
-// LacksCommand reports whether Helm has written the episode, but the mark with which a run begins is not part of it.
-func (e *Episode) LacksCommand() bool { return e.writer == "helm" && e.command == "" }
+// LacksStart reports whether the episode may be the rest of a run of Helm that had begun at a revision, whose time is
+// in Unix ms. To undo only the rest would leave the release pending.
+func (e *Episode) LacksStart(rev, unixMilli int64) bool {
+	return e.earlierMark > 0 && e.earlierMark <= rev && e.Time-unixMilli <= longestPause.Milliseconds()
+}
+
+// noteEarlierMark takes the next change of a record.
+func (e *Episode) noteEarlierMark(c *change) {
+	switch isEncrypted := c.object().encryption != ""; {
+	case isEncrypted && (c.before == nil || c.after == nil && c.key == e.record):
+		e.earlierMark = 0 // only a mark creates a record, and only an uninstall deletes the one that it has marked
+	case !e.has(c.key) && (c.before.runningCommand() != "" || isEncrypted && e.record == ""):
+		e.earlierMark = c.before.modRevision
+	}
+}
 
 func (e *Episode) isRunning(c *change) bool {
 	return e != nil && e.isPending && !e.hasEndedAt(c.time)
@@ -61,9 +76,13 @@ func (t *timeline) runOfRecord(c *change) *Episode {
 		}
 		e.writer, e.release, t.runs[name] = "helm", name, e
 	}
+	e.noteEarlierMark(c)
 	switch {
 	case command != "":
-		e.helmRun = helmRun{release: name, command: cmp.Or(e.command, command), record: c.key, isPending: true}
+		e.release, e.command, e.record = name, cmp.Or(e.command, command), c.key
+		e.superseded, e.isPending = false, true
+	case c.key != e.record && c.after != nil && e.command == "uninstall":
+		e.isPending = false // an upgrade ends with updates of two records; if they are encrypted, it looked like this
 	case c.key != e.record:
 		e.superseded = true
 	case c.after == nil, c.after.isObject() && c.after.runningCommand() == "", e.superseded,

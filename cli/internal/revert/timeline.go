@@ -103,7 +103,7 @@ func (e *Episode) hasEndedAt(unixMilli int64) bool {
 // MayBeEnd reports whether the episode may be the end of one that has begun before a time in Unix ms.
 func (e *Episode) MayBeEnd(unixMilli int64) bool {
 	gap := keyGap
-	if e.LacksCommand() {
+	if e.writer == "helm" && e.command == "" {
 		gap = longestPause
 	}
 	return unixMilli > 0 && e.Time-unixMilli <= gap.Milliseconds()

@@ -124,10 +124,10 @@ func TestRunOfHelmIsOneRow(t *testing.T) {
 
 const asHook = `,"annotations":{"helm.sh/hook":"pre-install,pre-upgrade,pre-delete"}`
 
-// The order is that of Helm 4.3. The upgrade first deletes a record, as each one does beyond --history-max.
-func TestHooksDivideNoRun(t *testing.T) {
+// runsWithHooks has the order of Helm 4.3. The upgrade first deletes a record, as each one does beyond --history-max.
+func runsWithHooks() []event {
 	const hook, object = "jobs/n/hook", "configmaps/n/a"
-	for _, events := range plainAndEncrypted([]event{
+	return []event{
 		record(0, 1, "pending-install"), record(1, 1, "pending-install"), by("helm", 1, hook, asHook),
 		by("helm", 30, object, ofShop), record(60, 1, "deployed"),
 		record(100, 2, "pending-upgrade"), record(101, 1, "superseded"), record(101, 2, "deployed"),
@@ -136,9 +136,44 @@ func TestHooksDivideNoRun(t *testing.T) {
 		record(260, 2, "superseded"), record(260, 3, "deployed"),
 		{300, hook, ""}, record(301, 3, "uninstalling"), by("helm", 301, hook, asHook), {330, object, ""},
 		record(330, 2, ""), record(330, 3, ""),
-	}) {
+	}
+}
+
+func TestHooksDivideNoRun(t *testing.T) {
+	for _, events := range plainAndEncrypted(runsWithHooks()) {
 		wantRows(t, events, "helm install shop -n n: 3 objects", "helm upgrade shop -n n: 2 objects",
 			"helm upgrade shop -n n: 5 objects", "helm uninstall shop -n n: 4 objects")
+	}
+}
+
+// TestRestOfHelmRunIsKnown begins the list at each revision. If a record is pending there, the row that changes it
+// next must lack its start. If none is, no row may.
+func TestRestOfHelmRunIsKnown(t *testing.T) {
+	// The limit in DESIGN.md: the last write of an encrypted upgrade looks like the start of the next uninstall.
+	beforeLastWrite := []int{8, 14}
+	for n, plain := range [][]event{runsOfHelm, runsWithHooks()} {
+		for variant, events := range plainAndEncrypted(plain) {
+			h, pending := writeHistory(Registry, events), ""
+			for i, last := range plain {
+				if strings.Contains(last.value, `"pending-`) || strings.Contains(last.value, "uninstalling") {
+					pending = last.key
+				} else if last.key == pending {
+					pending = ""
+				}
+				list := List{Scope: everything}
+				if err := list.Prepend(t.Context(), h.period(i+1, len(events))); err != nil {
+					t.Fatal(err)
+				}
+				rows := list.Episodes()
+				got := slices.IndexFunc(rows, func(e *Episode) bool {
+					return e.LacksStart(h.changes[i].ModRevision, h.times[i])
+				})
+				want := slices.IndexFunc(rows, func(e *Episode) bool { return e.has(Registry + pending) })
+				if isLimit := variant == 1 && i == beforeLastWrite[n]; got != want && !isLimit {
+					t.Errorf("variant %d, after event %d: got row %d of %q, want %d", variant, i, got, rows, want)
+				}
+			}
+		}
 	}
 }
 
