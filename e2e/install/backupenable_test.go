@@ -95,9 +95,9 @@ func TestBackupEnableWithFolder(t *testing.T) {
 	checkSays(t, makesNoKey(again.MustSucceed()), "a restore of revision", "has the token")
 	checkSays(t, makesNoKey(b.AsUser(from, enable).MustSucceed()), "all hashes", ": enabled")
 	b.checkSettings("backup-retention: 30")
-	for _, m := range all {
-		m.waitOutput("limpet doctor | grep -c '^warning .backup'", "^0")
-	}
+	const backupWarnings = "limpet doctor | grep -o '^warning .backup[a-z-]*'"
+	a.waitOutput(backupWarnings, "^$")
+	b.waitOutput(backupWarnings, `^warning .backup-lacks-token\s*$`) // without --k3s, b cannot know of a's token
 	checkSays(t, a.Run("limpet doctor").Stdout, "current k3s token")
 	if got := a.Run("grep -rlsF -D skip " + key + " /etc /var /tmp /run /root /home").Stdout; got != "" {
 		t.Errorf("the recovery key is stored in %s", got)
