@@ -26,8 +26,11 @@ const (
 	// startLimit is how long a member may neither serve nor work on its data.
 	startLimit = 10 * time.Minute
 	// minWorkBytes is read or written between two polls by a member that works on its data, also with a slow card or
-	// network. One that only waits for others moves a small part of that.
+	// network. One that only waits for others writes a small part of that.
 	minWorkBytes = 32 << 10
+	// Reading is work only if it goes on for minReadPolls. A member that waits reads files in /proc every few seconds,
+	// and their size depends on the machine.
+	minReadPolls = 3
 )
 
 func hasSystemd() bool { return exists("/run/systemd/system") }
@@ -132,21 +135,26 @@ func (s *Service) restart(ctx context.Context, mayWait bool) (waiting string, er
 	if s.isOpenRC {
 		begin = s.restartWithOpenRC
 	}
-	return s.awaitStart(ctx, begin(ctx), func() int64 { return s.movedBytes(ctx) }, mayWait)
+	return s.awaitStart(ctx, begin(ctx), func() byteCounts { return s.movedBytes(ctx) }, mayWait)
 }
 
 // awaitStart has no time limit while the member works: to read its database, or to get the leader's, takes as long as
 // the size demands.
 func (s *Service) awaitStart(
-	ctx context.Context, poll startState, movedBytes func() int64, mayWait bool,
+	ctx context.Context, poll startState, movedBytes func() byteCounts, mayWait bool,
 ) (waiting string, err error) {
 	progress := printer.NewProgressLine("starting")
 	defer progress.Clear()
-	since, workedAt := time.Now(), time.Now()
+	since, workedAt, readPolls := time.Now(), time.Now(), 0
 	for moved, total := movedBytes(), int64(0); ; time.Sleep(pollInterval) {
 		isServing, waiting, err := poll()
 		before := moved
 		moved = movedBytes()
+		read, written := moved.read-before.read, moved.written-before.written
+		readPolls++
+		if read < minWorkBytes {
+			readPolls = 0
+		}
 		switch {
 		case isServing:
 			return "", nil
@@ -154,9 +162,9 @@ func (s *Service) awaitStart(
 			return "", fmt.Errorf("%s did not become ready: %w", s.Name, context.Cause(ctx))
 		case err != nil:
 			return "", fmt.Errorf("%s failed to start: %w", s.Name, err)
-		case moved-before >= minWorkBytes:
+		case written >= minWorkBytes || readPolls >= minReadPolls:
 			since, workedAt = time.Now(), time.Now()
-			total += moved - before
+			total += read + written
 			progress.Update(total, 0)
 		case time.Since(workedAt) > startLimit:
 			return "", fmt.Errorf("%s is not ready, and has made no progress for %v", s.Name, startLimit)
@@ -170,8 +178,10 @@ func (s *Service) awaitStart(
 	}
 }
 
+type byteCounts struct{ read, written int64 }
+
 // movedBytes returns how much the service's process has read and written, in files and sockets; 0 if that is unknown.
-func (s *Service) movedBytes(ctx context.Context) int64 {
+func (s *Service) movedBytes(ctx context.Context) byteCounts {
 	pid, _ := os.ReadFile("/run/openrc/options/" + s.Name + "/child_pid")
 	if !s.isOpenRC {
 		pid = []byte(property(ctx, s.Name, "MainPID"))
@@ -179,11 +189,10 @@ func (s *Service) movedBytes(ctx context.Context) int64 {
 	return movedBytesOf(string(bytes.TrimSpace(pid)))
 }
 
-func movedBytesOf(pid string) int64 {
-	var read, written int64
+func movedBytesOf(pid string) (moved byteCounts) {
 	counters, _ := os.ReadFile("/proc/" + pid + "/io")
-	_, _ = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &read, &written)
-	return read + written
+	_, _ = fmt.Sscanf(string(counters), "rchar: %d\nwchar: %d", &moved.read, &moved.written)
+	return moved
 }
 
 // startState returns how far a start is. An error means that the process has ended.

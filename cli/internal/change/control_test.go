@@ -35,9 +35,15 @@ func TestStartIsNotGivenUpWhileItWorks(t *testing.T) {
 			testtime.Simulate(t, func(t *testing.T) {
 				began := time.Now()
 				poll := func() (bool, string, error) { return time.Since(began) >= needed, c.waiting, nil }
-				movedBytes := func() int64 { // 1 MB a second while it works, and always 4 KB for gossip
+				movedBytes := func() byteCounts {
 					age := time.Since(began)
-					return min(age, c.worksFor).Microseconds() + 4*age.Milliseconds()
+					work, gossip := min(age, c.worksFor), 2*age.Milliseconds()
+					proc := int64(age/(3*time.Second)) << 20 // a long table of mounts
+					if c.waiting == "" {
+						return byteCounts{read: work.Microseconds() + proc + gossip, written: gossip}
+					}
+					received := int64(work/(4*time.Second)) * 100_000 // a slow line
+					return byteCounts{read: proc + gossip, written: received + gossip}
 				}
 				_, err := new(Service).awaitStart(t.Context(), poll, movedBytes, c.mayWait)
 				if took := time.Since(began); (err != nil) != c.fails || (took-c.endsAt).Abs() > time.Second {
@@ -56,7 +62,7 @@ func TestMovedBytesCountWrites(t *testing.T) {
 	if err := os.WriteFile(os.DevNull, make([]byte, minWorkBytes), 0); err != nil {
 		t.Fatal(err)
 	}
-	if got := movedBytesOf("self") - before; got < minWorkBytes {
+	if got := movedBytesOf("self").written - before.written; got < minWorkBytes {
 		t.Errorf("got %d more bytes, want at least %d", got, minWorkBytes)
 	}
 }
