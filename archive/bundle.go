@@ -74,15 +74,23 @@ func (b Bundle) add(path string, left *int64) error {
 	if _, known := b[path]; err != nil || known || !info.Mode().IsRegular() {
 		return err
 	}
-	if *left -= info.Size() + fileOverhead + int64(len(path)); *left < 0 {
+	cost := fileCost(path, info.Size())
+	if cost > *left {
 		return fmt.Errorf("with %s, the --backup-include files exceed %d MiB: include only tokens, keys and settings",
 			path, maxFileBytes>>20)
 	}
+	*left -= cost
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	b[path] = bundledFile{info.Mode().Perm(), info.ModTime().UTC(), data}
+	target, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return err
+	}
+	// A restore replaces links by copies, which the directories of the targets no longer protect.
+	exposed := deniedAbove(target, modeOnDisk) &^ deniedAbove(path, modeOnDisk)
+	b[path] = bundledFile{info.Mode().Perm() &^ exposed, info.ModTime().UTC(), data}
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if info, err = os.Stat(dir); err != nil {
 			return err
@@ -90,6 +98,26 @@ func (b Bundle) add(path string, left *int64) error {
 		b[dir] = bundledFile{Mode: fs.ModeDir | info.Mode().Perm()}
 	}
 	return nil
+}
+
+func fileCost(path string, size int64) int64 { return size + fileOverhead + int64(len(path)) }
+
+// deniedAbove returns the permissions of a file that have no effect, because its group or other users may not enter
+// one of the directories above it.
+func deniedAbove(path string, modeOf func(dir string) fs.FileMode) (denied fs.FileMode) {
+	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		closed := ^modeOf(dir) & 0o011
+		denied |= closed | closed<<1 | closed<<2
+	}
+	return denied
+}
+
+// modeOnDisk returns no permissions after an error.
+func modeOnDisk(path string) fs.FileMode {
+	if info, err := os.Stat(path); err == nil {
+		return info.Mode()
+	}
+	return 0
 }
 
 // Files returns the sorted paths of the files that are root, or below it.
@@ -142,7 +170,9 @@ func (b Bundle) WriteFiles() error {
 		if err := b.makeFolder(filepath.Dir(path)); err != nil {
 			return err
 		}
-		if err := safefile.WriteFor(path, f.Data, f.Mode.Perm(), nil); err != nil {
+		denied := deniedAbove(path, func(dir string) fs.FileMode { return b[dir].Mode })
+		exposed := denied &^ deniedAbove(path, modeOnDisk) // a directory that was private exists here, and is not
+		if err := safefile.WriteFor(path, f.Data, f.Mode.Perm()&^exposed, nil); err != nil {
 			return err
 		}
 		if err := os.Chtimes(path, f.Modified, f.Modified); err != nil {

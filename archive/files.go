@@ -191,6 +191,20 @@ func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle
 	return out, missing, nil
 }
 
+// FindFile returns the content of the newest file, of any member, for which matches is true; nil if there is none.
+// It skips the bundles that it cannot read.
+func (l *Line) FindFile(ctx context.Context, matches func(content []byte) bool) []byte {
+	for _, name := range l.bundles {
+		b, _ := l.readBundle(ctx, name)
+		for _, path := range b.Files("/") {
+			if matches(b[path].Data) {
+				return b[path].Data
+			}
+		}
+	}
+	return nil
+}
+
 // take copies the files at or below root, and their folders. It reports whether there are any.
 func (b Bundle) take(from Bundle, root string) bool {
 	files := from.Files(root)
