@@ -99,7 +99,7 @@ var allowedImports = []importRule{
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
 		"cli/internal/program", "internal/member/settings", "kubeobject",
-		"sqlstore",
+		"sqlstore", "archive", "cli/printer",
 		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"textfile", "internal/finding",
 	}},

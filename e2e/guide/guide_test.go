@@ -30,7 +30,7 @@ var notRun = map[string]string{
 	"getting-started.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",
 	"getting-started.md make build && PATH=$PWD:$PATH":          "the program is on the PATH already",
 
-	"k3s.md curl -sSfL https://get.k3s.io | K3S_TOKEN_FILE=/etc/rancher/k3s/limpet-token sh -s - server": "" +
+	`k3s.md curl -sSfL https://get.k3s.io | K3S_TOKEN="$(sudo cat /etc/rancher/k3s/limpet-token)" sh -s - server`: "" +
 		"TestK3sSetupOnTwoBoards in e2e/install types the printed line, with a stand-in for k3s",
 
 	"peer-tls.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",

@@ -14,8 +14,9 @@ const (
 sudo mkdir -p /etc/rancher/k3s/config.yaml.d /var/lib/rancher/k3s/server/tls
 sudo limpet k3s-config --out /etc/rancher/k3s/config.yaml.d/limpet.yaml
 sudo sh -c 'umask 077; cd /var/lib/rancher/k3s/server; echo K10secret >token; echo key >tls/server-ca.key'`
-	listK3sFiles = "find /etc/rancher /var/lib/rancher -type f -printf '%p %m %u %T@ ' -exec sha256sum {} ';' | sort"
-	callAsK3s    = "cd /etc/rancher/k3s; curl -sS --cacert limpet-ca.crt --cert limpet-client.crt --key limpet-client.key " +
+	listK3sFiles = "find /etc/rancher /var/lib/rancher -name tls -prune -o " +
+		"-type f -printf '%p %m %u %T@ ' -exec sha256sum {} ';' | sort"
+	callAsK3s = "cd /etc/rancher/k3s; curl -sS --cacert limpet-ca.crt --cert limpet-client.crt --key limpet-client.key " +
 		"https://127.0.0.1:2379/health"
 )
 
@@ -70,6 +71,7 @@ func TestNewCard(t *testing.T) {
 	t.Log("once more:\n", card.AsUser(from, restore).MustSucceed())
 
 	card.waitValue("a", "1")
+	card.Must("test ! -e /var/lib/rancher/k3s/server/tls")
 	checkSays(t, card.Must(callAsK3s), `"health":"true"`)
 	if diff := diffLines(files+"\n"+identity, card.Must(listK3sFiles+"; "+identify)); len(diff) > 0 {
 		t.Errorf("the new card differs from the old one:\n%s", strings.Join(diff, "\n"))

@@ -98,6 +98,8 @@ type backupCluster struct {
 	Files    []string        `json:"files,omitempty"`
 	// HasK3sToken says whether one of the files is the token for the restored data; nil if that is not k3s's.
 	HasK3sToken *bool `json:"has_k3s_token,omitempty"`
+	// LacksSecretsKey means that neither the data nor a file has the key of k3s's --secrets-encryption.
+	LacksSecretsKey bool `json:"lacks_k3s_secrets_key,omitempty"`
 }
 
 func listBackup(c *cli.Context) error {
@@ -194,7 +196,7 @@ func sendBackupFiles(c *cli.Context) error {
 	if c.IsSet("backup-public-key") {
 		cfg.Backup.PublicKey = c.String("backup-public-key")
 	}
-	bundle, missing, err := archive.ReadBundle(cfg.Backup.Include)
+	bundle, missing, left, err := k3s.Installed().ReadFiles(cfg.Backup.Include)
 	if errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("%w: run the command as root", err)
 	}
@@ -203,10 +205,16 @@ func sendBackupFiles(c *cli.Context) error {
 	if err == nil && (len(bundle) > 0 || isComplete) {
 		err = sendBundle(c, bundle, cfg.Backup.PublicKey)
 	}
+	if c.String("output") != "json" {
+		defer printLeftOut(c.App.Writer, left)
+	}
 	switch files := bundle.Files("/"); {
 	case err != nil:
 	case c.String("output") == "json":
-		err = printer.JSON(c.App.Writer, map[string][]string{"files": append([]string{}, files...), "missing": append([]string{}, missing...)})
+		err = printer.JSON(c.App.Writer, map[string][]string{
+			"files": append([]string{}, files...), "missing": append([]string{}, missing...),
+			"left_out": append(append([]string{}, left.TooLarge...), left.Others...),
+		})
 	case len(cfg.Backup.Include) == 0:
 		_, err = fmt.Fprintln(c.App.Writer, "nothing to send: --backup-include is not set")
 	case len(missing) > 0:
@@ -215,6 +223,12 @@ func sendBackupFiles(c *cli.Context) error {
 		_, err = fmt.Fprintf(c.App.Writer, "files in the backup: %d\n", len(files))
 	}
 	return err
+}
+
+func printLeftOut(w io.Writer, left k3s.LeftOut) {
+	for _, f := range left.Findings() {
+		printFact(w, string(f.Level), "%s", f.Text)
+	}
 }
 
 func sendBundle(c *cli.Context, bundle archive.Bundle, publicKey string) error {

@@ -169,8 +169,10 @@ func (e *backupEnabler) includeFiles() error {
 	paths := slices.Concat(e.old.Backup.Include, kubeservers.K3sFiles, more)
 	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
 	e.change.Set("backup-include", strings.Join(paths, ","))
-	files, missing, err := archive.ReadBundle(k3s.Installed().WithBackupPaths(paths, true))
-	for _, path := range k3s.Installed().OtherPaths(missing) {
+	d := k3s.Installed()
+	files, missing, left, err := d.ReadFiles(d.WithBackupPaths(paths, true))
+	printLeftOut(e.out, left)
+	for _, path := range d.OtherPaths(missing) {
 		if slices.Contains(more, path) {
 			return fmt.Errorf("--backup-include names %s, which does not exist", path)
 		}

@@ -34,6 +34,10 @@ func verifyBackup(c *cli.Context) error {
 			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
 				err = errors.New("the included files lack the k3s token: run limpet doctor on a k3s server")
 			}
+			if err == nil && result.LacksSecretsKey {
+				err = errors.New("the backup lacks the key with which k3s has encrypted the Secrets: " +
+					"run limpet backup send-files on a k3s server, with limpet v0.6.0 or later")
+			}
 			if err != nil {
 				failed = fmt.Errorf("cluster %s: %w", l.Cluster(), err)
 			}
@@ -105,11 +109,11 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 
 // readFiles notes the newest files of each member, and whether k3s can read the restored database with one of them.
 func (s *backupCluster) readFiles(ctx context.Context, l *archive.Line, database string) error {
-	bootstrap, err := k3s.ReadBootstrap(database)
+	data, err := k3s.ReadRestored(database)
 	if err != nil {
 		return err
 	}
-	hasToken := false
+	hasToken, needsKey, hasKey := false, false, false
 	members, _, _ := l.Settings(ctx) // an older release has shipped none
 	for _, member := range append(members, archive.Settings{}) {
 		l.PreferFilesOf(member.Member)
@@ -119,11 +123,16 @@ func (s *backupCluster) readFiles(ctx context.Context, l *archive.Line, database
 		}
 		for _, path := range files.Files("/") {
 			s.Files = append(s.Files, path)
-			hasToken = hasToken || bootstrap.Accepts(files[path].Data)
+			content := files[path].Data
+			if data.Accepts(content) {
+				hasToken, needsKey = true, data.NeedsKeyFile(content)
+			}
+			hasKey = hasKey || k3s.IsKeyFile(content)
 		}
 	}
 	s.Files = slices.Compact(slices.Sorted(slices.Values(s.Files)))
-	if len(bootstrap) > 0 {
+	s.LacksSecretsKey = needsKey && !hasKey
+	if len(data.Bootstrap) > 0 {
 		s.HasK3sToken = &hasToken
 	}
 	return nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -32,6 +30,7 @@ type restoreResult struct {
 	MissingFiles []string        `json:"missing_files,omitempty"` // in --files, but not in the backup
 	OtherFiles   []string        `json:"other_files,omitempty"`   // in the backup, if there is no --files
 
+	KeptData         string        `json:"kept_data,omitempty"`   // the data directory, if it has survived
 	Member           string        `json:"settings_of,omitempty"` // name of the member whose settings were read
 	Config           *configResult `json:"config,omitempty"`
 	SettingsNotes    []string      `json:"settings_notes,omitempty"`
@@ -288,8 +287,8 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 			return err
 		}
 	}
-	if text := k3sRestoreWarning(folder.database()); text != "" {
-		r.result.warn(text)
+	if err := r.restoreK3sKeys(line, folder.database()); err != nil {
+		return err
 	}
 	restoring.IsBuilt, restoring.From = true, line.Cluster()
 	if r.old != nil {
@@ -309,64 +308,6 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 		setup.WarnOfMemberSettings(c, r.config.file) // the settings are the newest, but k3s's files may be older
 	}
 	return err
-}
-
-func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
-	all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
-	if len(r.roots) == 0 {
-		r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
-			_, err := os.Lstat(path)
-			return r.board != nil && err == nil // a board keeps its own files
-		})
-		return nil
-	}
-	// k3s's service names its configuration file, and that names its data directory.
-	for done := []string{}; ; {
-		roots := r.roots
-		if !r.c.IsSet("files") {
-			roots = k3s.Installed().WithBackupPaths(roots, false)
-		}
-		roots = slices.DeleteFunc(slices.Clone(roots), func(path string) bool { return slices.Contains(done, path) })
-		if len(roots) == 0 {
-			return nil
-		}
-		done = append(done, roots...)
-		if err := r.restoreRoots(line, rev, roots, all); err != nil {
-			return err
-		}
-	}
-}
-
-// restoreRoots writes the files at or below roots. all has the last files of the restored member.
-func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []string, all archive.Bundle) error {
-	// The flags and variables of k3s must not come from another board, or from a file that was deleted.
-	ofService := k3s.Installed().ServicePaths()
-	roots = slices.DeleteFunc(roots, func(path string) bool {
-		return !r.c.IsSet("files") && slices.Contains(ofService, path) && all != nil && len(all.Files(path)) == 0
-	})
-	files, missing, err := line.Files(r.c.Context, rev, roots)
-	if err != nil {
-		return err
-	}
-	if !r.c.IsSet("files") {
-		missing = k3s.Installed().OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
-	}
-	if r.config != nil {
-		for _, path := range r.config.ownFiles(r.old) {
-			delete(files, path)
-		}
-	}
-	for _, path := range k3s.Installed().NamedFiles() {
-		if _, err := os.Stat(path); err == nil && !r.c.IsSet("files") {
-			delete(files, path) // such as the system's certificate authorities
-		}
-	}
-	if err := files.CheckFree(); err != nil {
-		return err
-	}
-	r.result.Files = append(r.result.Files, files.Files("/")...)
-	r.result.MissingFiles = append(r.result.MissingFiles, missing...)
-	return files.WriteFiles()
 }
 
 func (r *backupRestore) print(w io.Writer, verb string) {

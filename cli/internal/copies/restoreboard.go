@@ -17,6 +17,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -36,6 +37,8 @@ type board struct {
 	cluster string   // its ID; empty if the identity is lost
 	peers   []string // addresses of the other members
 	origin  site.Origin
+
+	k3sKeys k3s.Keys // that the new data needs
 }
 
 // findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags
@@ -169,6 +172,7 @@ func (b *board) switchData(ctx context.Context, w io.Writer) error {
 	folder, err := datadir.UseStaged(b.cfg.DataDir)
 	if err == nil {
 		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it once everything works\nstarting limpet\n", folder)
+		err = k3s.Installed().WriteKeys(b.k3sKeys)
 	}
 	return errors.Join(err, b.service.Restart(ctx))
 }

@@ -75,11 +75,27 @@ func TestRestoreAcrossRotationsOfK3s(t *testing.T) {
 	wantTexts(t, mustRun(t, "backup", "verify", "--from", place), "has the token")
 
 	write("cred/encryption-config.json", "new")
+	want("")
+	write("tls/etcd/client.crt", "")
 	want("its keys are newer")
 	write("cred/encryption-config.json", "old")
 	want("")
 	write("tls/server-ca.crt", "new")
 	want("its keys are newer")
-	membertest.Must(t, os.RemoveAll(k3sDir+"/server/cred"))
+	membertest.Must(t, os.RemoveAll(k3sDir+"/server/tls"))
 	want("")
+
+	// Now the data has a token, no key, and an encrypted Secret.
+	client := connectTo(t, at)
+	_, err = client.Put(t.Context(), bootstrapKey, "")
+	membertest.Must(t, err)
+	_, err = client.Put(t.Context(), "/registry/secrets/a/b", "k8s:enc:aescbc:v1:aescbckey:")
+	membertest.Must(t, err)
+	testtime.Until(t, "verify misses the key", func() bool {
+		out, err := limpet("backup", "verify", "--from", place, "--output", "json")
+		return err != nil && strings.Contains(out, "lacks_k3s_secrets_key")
+	})
+	write("cred/encryption-config.json", `{"kind":"EncryptionConfiguration","name":"aescbckey"}`)
+	mustRun(t, send...)
+	mustRun(t, "backup", "verify", "--from", place)
 }

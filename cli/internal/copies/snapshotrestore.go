@@ -86,8 +86,9 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 			return fmt.Errorf("%s has no hash, so it cannot be checked: give a file from limpet or etcdctl snapshot "+
 				"save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 		}
-		if text := k3sRestoreWarning(d.Path); text != "" {
-			_, _ = fmt.Fprintln(c.App.ErrWriter, "warning:", text)
+		warn := func(text string) { _, _ = fmt.Fprintln(c.App.ErrWriter, "warning:", text) }
+		if text := k3s.Installed().RestoreWarning(readK3sData(d.Path, warn), k3s.Keys{}); text != "" {
+			warn(text)
 		}
 		restoring := restoringOf(c, d.Path)
 		searchSnapshotPlaces(c, restoring.Earlier, name, title, contents.Revision)
@@ -101,12 +102,6 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		}
 		return printRestored(c.App.Writer, cfg, out, b != nil)
 	})
-}
-
-// k3sRestoreWarning reads all rows of a database, and so shows its progress.
-func k3sRestoreWarning(database string) string {
-	defer printer.NewProgressLine("looking for k3s's data").Clear()
-	return k3s.Installed().RestoreWarning(database)
 }
 
 // searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"limpet/archive"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -86,7 +85,8 @@ func (e *examination) sendBackupFiles() (files []string, ok bool) {
 		return nil, true
 	}
 	defer e.checkFilesTimer()
-	bundle, missing, err := archive.ReadBundle(b.Include)
+	bundle, missing, left, err := k3s.Installed().ReadFiles(b.Include)
+	e.findings = append(e.findings, left.Findings()...)
 	for _, path := range k3s.Installed().OtherPaths(missing) {
 		kind := finding.BackupLacksFiles.Advise("Correct the list:").Run("limpet config set --backup-include PATHS")
 		e.add(kind, "--backup-include names "+path+", which does not exist.")

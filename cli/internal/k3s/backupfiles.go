@@ -2,7 +2,6 @@ package k3s
 
 import (
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -18,30 +17,23 @@ func (d Datastore) ServicePaths() []string {
 	return slices.Concat([]string{unit, unit + ".d", "/etc/init.d/k3s"}, kubeservers.K3sEnvFiles, d.service.envFiles)
 }
 
-// namedFile matches a flag of k3s or of a component, with the path of a file that it reads.
-var namedFile = regexp.MustCompile(`(?:[=-]config|(?:config|policy|ca|cert|key|auth)-file|` +
-	`^flannel.*-conf|^private-registry)=(/.*)$`)
+// SecretsKeyFile returns the file with the keys of --secrets-encryption.
+func (d Datastore) SecretsKeyFile() string { return d.ServerFile(rotatedFiles["EncryptionConfig"]) }
 
-// NamedFiles returns the files without which k3s would not start with its flags, such as the keys of
-// encryption-provider-config. Some may belong to the operating system.
-func (d Datastore) NamedFiles() (paths []string) {
-	for flag, all := range d.values {
-		for _, s := range all {
-			found := namedFile.FindStringSubmatch(flag + "=" + s.value)
-			if found != nil && !strings.HasPrefix(found[1], d.ServerFile("cred")) {
-				paths = append(paths, filepath.Clean(found[1]))
-			}
-		}
-	}
-	return paths
+// IsReissued reports whether a new disk must not get a file of the backup. Without the directory tls, k3s takes its
+// CAs from the data, and so starts at any restored moment. It writes its kubeconfigs only when it issues their client
+// certificates, and exits without them (genClientCerts in pkg/daemons/control/deps).
+func (d Datastore) IsReissued(path string) bool {
+	name, isInTLS := strings.CutPrefix(path, d.ServerFile("tls")+"/")
+	isOfK3s := strings.HasPrefix(name, "client-") || strings.HasPrefix(name, "etcd/")
+	return isInTLS && (isOfK3s || !slices.Contains(d.NamedFiles(), path))
 }
 
-// BackupPaths returns what k3s needs on a new card besides its data. The paths may not exist yet. The folder cred is
-// left out on purpose: without it, k3s takes its keys from the restored data, and so starts at any restored moment.
+// BackupPaths returns the paths that a backup must have. They may not exist yet. The directory tls is among them
+// because it may have the root keys of a custom CA, which are not in the data.
 func (d Datastore) BackupPaths() []string {
-	paths := append(d.ServicePaths(), d.TokenFile(), d.ServerFile("tls"), kubeservers.K3sSettingsFolder,
-		d.configFile, d.configFile+".d", d.Value("token-file"), d.Value("agent-token-file"))
-	paths = append(paths, d.NamedFiles()...)
+	paths := append(d.ServicePaths(), d.TokenFile(), d.SecretsKeyFile(), d.ServerFile("tls"),
+		kubeservers.K3sSettingsFolder, d.configFile, d.configFile+".d")
 	return slices.DeleteFunc(paths, func(path string) bool {
 		return !filepath.IsAbs(path) || strings.HasPrefix(path, kubeservers.K3sSettingsFolder+"/")
 	})

@@ -12,13 +12,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"time"
-
-	"limpet/internal/member/kubeservers"
-	"limpet/sqlstore"
 )
 
 // Bootstrap has the keys in which k3s keeps its authorities and encryption keys. The name of a key has a hash of the
@@ -35,19 +31,6 @@ var rotatedFiles = map[string]string{
 	"ETCDServerCA": "tls/etcd/server-ca.crt", "ETCDPeerCA": "tls/etcd/peer-ca.crt", "ServiceKey": "tls/service.key",
 	"EncryptionConfig": "cred/encryption-config.json", "EncryptionHash": "cred/encryption-state.json",
 	"PasswdFile": "cred/passwd",
-}
-
-// ReadBootstrap reads a database file. The result is empty if k3s has not used that database.
-func ReadBootstrap(database string) (Bootstrap, error) {
-	b := Bootstrap{}
-	return b, sqlstore.ReadFile(database, func(row *sqlstore.Row) error {
-		if row.Tombstone() {
-			delete(b, row.Key)
-		} else if kubeservers.BootstrapKey.MatchString(row.Key) {
-			b[row.Key] = bytes.Clone(row.Value)
-		}
-		return nil
-	})
 }
 
 func passwordOf(token []byte) []byte { return tokenPrefix.ReplaceAll(bytes.TrimSpace(token), nil) }
@@ -80,43 +63,26 @@ func (b Bootstrap) files(token []byte) (files map[string]bootstrapFile) {
 	return files
 }
 
-// RestoreWarning says why k3s would not start on a database, and what to do; "" if it finds no reason.
-func (d Datastore) RestoreWarning(database string) string {
-	b, err := ReadBootstrap(database)
-	if err != nil {
-		return "cannot check whether k3s can start on this data: " + err.Error()
-	}
-	const guide = "; see limpet help backup"
-	folder := filepath.Dir(d.TokenFile())
-	token, err := os.ReadFile(d.TokenFile())
-	switch {
-	case b.Accepts(token):
-	case err != nil:
-		return "k3s cannot read this data without its old token. Before k3s starts, put that token into " +
-			d.TokenFile() + guide
-	default:
-		return fmt.Sprintf("k3s will not start: this data needs another token, as after k3s token rotate. On each "+
-			"server, put the earlier token into %s/token and into k3s's settings, and move %[1]s/cred away",
-			folder) + guide
-	}
-	if d.HasNewerKeys(b, token) {
-		return "k3s will not start: its keys are newer than this data, as after k3s secrets-encrypt rotate-keys " +
-			"or k3s certificate rotate-ca. On each server, stop k3s and move " + folder + "/cred away. k3s then " +
-			"reads the old keys from the datastore" + guide
-	}
-	return ""
+// HasSecretsKey reports whether the data has the keys of --secrets-encryption. k3s stores them at the cluster's first
+// start and at rotations. If the flag is added in between, the key is only in SecretsKeyFile.
+func (b Bootstrap) HasSecretsKey(token []byte) bool {
+	return len(b.files(token)["EncryptionConfig"].Content) > 0
 }
 
-// HasNewerKeys reports whether one of k3s's files differs from the data and is newer, so that k3s exits. If the folder
-// cred is missing, k3s replaces all these files instead (ReconcileBootstrapData in pkg/cluster/bootstrap.go).
+// HasNewerKeys reports whether one of k3s's files differs from the data and is newer, so that k3s exits. If one of its
+// directories is missing, k3s replaces all these files instead (ReconcileBootstrapData in pkg/cluster/bootstrap.go).
 func (d Datastore) HasNewerKeys(b Bootstrap, token []byte) bool {
-	cred, _ := os.ReadDir(d.ServerFile("cred"))
+	for _, dir := range []string{"cred", "tls/etcd"} {
+		if entries, _ := os.ReadDir(d.ServerFile(dir)); len(entries) == 0 {
+			return false
+		}
+	}
 	for name, stored := range b.files(token) {
 		path := d.ServerFile(rotatedFiles[name]) // for other names, reading the folder fails
 		content, readErr := os.ReadFile(path)
 		info, err := os.Stat(path)
 		isNewer := err == nil && readErr == nil && info.ModTime().After(stored.Timestamp)
-		if len(cred) > 0 && isNewer && !bytes.Equal(content, stored.Content) {
+		if isNewer && !bytes.Equal(content, stored.Content) {
 			return true
 		}
 	}
@@ -138,7 +104,12 @@ func (d Datastore) IsLockedOut(data Data) bool {
 	if !data.Bootstrap.Accepts(d.Token()) {
 		return true
 	}
-	return !d.IsAlive(data) && d.HasNewerKeys(data.Bootstrap, d.Token())
+	if d.IsAlive(data) {
+		return false
+	}
+	// A restore by v0.5.0 or earlier leaves this state; see IsReissued.
+	lacksKubeconfig := exists(d.ServerFile("tls/client-admin.crt")) && !exists(d.ServerFile("cred/admin.kubeconfig"))
+	return lacksKubeconfig || d.HasNewerKeys(data.Bootstrap, d.Token())
 }
 
 // BelongsTo reports whether this server has the token and the certificate authority of the data. Separate clusters

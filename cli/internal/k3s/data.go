@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"limpet/internal/member/kubeservers"
 	"limpet/kubeobject"
@@ -26,6 +28,8 @@ type Data struct {
 	Bootstrap Bootstrap
 	Servers   []Server // also those that are off; the one whose Node was written last comes first
 	Alive     []string // the addresses of the API servers that have renewed their key in the last 15 s
+	// HasEtcdFinalizer means that a Node cannot be deleted, since it waits for the embedded etcd.
+	HasEtcdFinalizer bool
 }
 
 // Server has what a k3s server writes into its Node at each start (k3s, pkg/nodeconfig). Its flags include those from
@@ -34,6 +38,8 @@ type Server struct {
 	Name, Version string
 	flags         []setting
 	env           map[string]string
+	keyState      string // a hash of its keys for Secrets; empty if it has never had any
+	isUnreachable bool
 }
 
 const maskedValue = "********"
@@ -66,12 +72,21 @@ func (d Datastore) ReadData(ctx context.Context, list Lister) (data Data, err er
 	nodes := read(prefix+"minions/", false)
 	slices.SortFunc(nodes, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(b.ModRevision, a.ModRevision) })
 	for _, kv := range nodes {
+		data.HasEtcdFinalizer = data.HasEtcdFinalizer || hasEtcdFinalizer(kv.Value)
 		if s, ok := parseServer(kv.Value); ok {
 			s.Name = path.Base(string(kv.Key))
 			data.Servers = append(data.Servers, s)
 		}
 	}
 	return data, err
+}
+
+// EtcdFinalizer is on all Nodes of a cluster with embedded etcd, also on agents (k3s, pkg/etcd/member_controller.go).
+const EtcdFinalizer = "wrangler.cattle.io/managed-etcd-controller"
+
+func hasEtcdFinalizer(node []byte) bool {
+	const finalizersField = "\x72" // of ObjectMeta in protobuf; managedFields may have the name, too
+	return bytes.Contains(node, protowire.AppendString([]byte(finalizersField), EtcdFinalizer))
 }
 
 // parseServer goes by a label that Kubernetes does not let an agent give to itself.
@@ -88,6 +103,8 @@ func parseServer(value []byte) (s Server, ok bool) {
 	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-args"]), &args)
 	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-env"]), &s.env)
 	s.Version, s.flags = node.Status.NodeInfo.KubeletVersion, parseFlags(args[slices.Index(args, "server")+1:], "")
+	s.keyState = node.Metadata.Annotations["k3s.io/encryption-config-hash"]
+	s.isUnreachable = bytes.Contains(value, []byte("node.kubernetes.io/unreachable"))
 	_, ok = node.Metadata.Labels["node-role.kubernetes.io/control-plane"]
 	return s, ok
 }

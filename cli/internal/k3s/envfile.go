@@ -2,11 +2,9 @@ package k3s
 
 import (
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
 	"limpet/safefile"
@@ -26,12 +24,14 @@ func envFiles(root string) (overwritten, kept, export string) {
 // them: some are secrets, and the installer drops most names. It returns the file if it has changed one.
 func KeepVariables() (file string, err error) {
 	root, _ := systemRoot()
-	_, file, export := envFiles(root)
+	overwritten, file, export := envFiles(root)
 	old, err := os.ReadFile(file)
 	added := ""
-	for _, variable := range replacedVariables(root) {
-		line := export + variable + "\n"
-		if !strings.HasPrefix(variable, "K3S_TOKEN") && !strings.Contains(string(old), "\n"+line) {
+	text, _ := textfile.Read(overwritten) // it is optional
+	for _, found := range assignment.FindAllStringSubmatch(string(text), -1) {
+		line := export + found[1] + "=" + found[2] + "\n"
+		isInLine := found[1] == "K3S_TOKEN" || strings.Contains(found[2], InstallTokenFile)
+		if !isInLine && !strings.Contains(string(old), "\n"+line) {
 			added += line
 		}
 	}
@@ -44,34 +44,41 @@ func KeepVariables() (file string, err error) {
 	return file, replaceKeepingMode(file, string(old)+"\n"+added, 0o600)
 }
 
-// inQuotes escapes what systemd and sh treat specially between double quotes.
-var inQuotes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`")
+var (
+	// installerLine matches the lines of a unit that k3s's installer writes again, apart from the command.
+	installerLine = regexp.MustCompile(`(?m)^(\[\w+\]|(Description|Documentation|WantedBy)=.*|` +
+		`(Wants|After)=network-online.target|Type=notify|KillMode=process|Delegate=yes|User=root|LimitNOFILE=1048576|` +
+		`(LimitNPROC|LimitCORE|TasksMax)=infinity|TimeoutStartSec=0|Restart=always|RestartSec=5s|` +
+		`ExecStartPre=.*(modprobe (br_netfilter|overlay)|nm-cloud-setup.*)|` +
+		`EnvironmentFile=-/etc/(default/%N|sysconfig/%N|systemd/system/k3s.service.env))\r?$`)
+	startLine = regexp.MustCompile(`(?m)^[ \t]*ExecStart[ \t]*=(?:\\\r?\n|.)*`)
+)
 
-// replacedVariables returns the assignments that k3s would lose when its installer writes the service anew: those in
-// the unit, and in the files that only the old unit reads.
-func replacedVariables(root string) (assignments []string) {
-	s := readService(root, "k3s")
-	for _, name := range slices.Sorted(maps.Keys(s.env)) {
-		if v := s.env[name]; strings.HasSuffix(v.file, ".service") {
-			assignments = append(assignments, name+`="`+inQuotes.Replace(v.value)+`"`)
-		}
+// KeepUnit copies a restored unit that its owner has edited into a drop-in, which k3s's installer does not replace.
+// There its lines keep their meaning. The copy has the command only if the install line cannot have it. KeepUnit
+// returns the drop-in, or "" if none is needed.
+func (d Datastore) KeepUnit() (file string, err error) {
+	s := d.service
+	info, err := os.Stat(s.unit)
+	if err != nil {
+		return "", nil
 	}
-	overwritten, kept, _ := envFiles(root)
-	files := []string{overwritten} // a backup up to v0.4.0 has this file, but no unit
-	for _, file := range s.envFiles {
-		if file = root + file; file != overwritten && file != kept && file != root+"/etc/sysconfig/k3s" {
-			files = append(files, file)
-		}
+	file = s.unit + ".d/00-restored.conf" // like the unit, it comes before all other drop-ins
+	data, err := textfile.Read(s.unit)
+	command := "ExecStart=\n$0" // the first line clears the installer's command
+	hasOwnDropIn := s.file != s.unit && s.file != file
+	if s.isPlain || hasOwnDropIn {
+		command = ""
 	}
-	for _, file := range files {
-		text, _ := textfile.Read(file) // each is optional
-		for _, found := range assignment.FindAllStringSubmatch(string(text), -1) {
-			if used, ok := s.env[found[1]]; !ok || used.file == file {
-				assignments = append(assignments, found[1]+"="+found[2])
-			}
-		}
+	text := startLine.ReplaceAllString(commentLine.ReplaceAllString(string(data), ""), command)
+	if err != nil || strings.TrimSpace(installerLine.ReplaceAllString(text, "")) == "" {
+		return "", err
 	}
-	return assignments
+	earlier, _ := os.ReadFile(file) // only a second restore has one
+	if strings.Contains(string(earlier), text) {
+		return file, nil
+	}
+	return file, replaceKeepingMode(file, text+"\n\n"+string(earlier), info.Mode().Perm())
 }
 
 // SetLeaseVariables adds leaseVariables to the environment of k3s's service, or removes them. It does not use the

@@ -5,11 +5,15 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/safefile"
 	"limpet/textfile"
 )
 
@@ -37,23 +41,40 @@ type Install struct {
 	// Token is empty if it is not known. A server reads it from InstallTokenFile.
 	Token        string
 	ShowsSecrets bool
+	// Sudo stands before a command that needs root. It is empty on a machine without sudo.
+	Sudo string
 }
 
-// These match the names of flags.
+// WriteInstallToken replaces InstallTokenFile.
+func WriteInstallToken(token string) error {
+	if err := os.MkdirAll(filepath.Dir(InstallTokenFile), 0o755); err != nil {
+		return err
+	}
+	return safefile.Write(InstallTokenFile, []byte(strings.TrimSpace(token)+"\n"))
+}
+
+// These match the names of flags, also those of components.
 var (
 	secretFlag = regexp.MustCompile(`^(agent-token|vpn-auth)$`)
 	// setupFlag is replaced by limpet k3s setup, or has no effect with limpet.
 	setupFlag = regexp.MustCompile(`^(token|token-file|server|url|cluster-(init|reset.*)|datastore-.*|etcd-.*)$`)
 	// nodeFlag describes one machine.
-	nodeFlag    = regexp.MustCompile(`^node-(name|label|.*-dns|external-ip)$`)
-	addressFlag = regexp.MustCompile(`^(node-ip|(advertise|bind|apiserver-bind)-address)$`)
+	nodeFlag    = regexp.MustCompile(`^(node-(name|labels?|.*-dns|external-ip)|provider-id|hostname-override)$`)
+	addressFlag = regexp.MustCompile(`^(node-ip|(.*-)?address)$`)
 	k3sVariable = regexp.MustCompile(`^K3S_[A-Z_]+$`)
 )
 
+// installLine collects the parts of a command that installs k3s. Its variables and arguments are quoted for a shell.
+type installLine struct {
+	Install
+	d                      Datastore
+	variables, args, notes []string
+}
+
 // InstallLine returns the command that installs k3s for the cluster in data, and what the user must know about it.
 //
-// A server gets the flags of this machine's service, if a restore has brought that back. Otherwise it gets those with
-// which this machine, or else another server, has last started.
+// A server gets the words of this machine's service, if a restore has brought that back. Otherwise it gets the flags
+// with which this machine, or else another server, has last started.
 func (d Datastore) InstallLine(data Data, i Install) (line string, notes []string) {
 	var model Server
 	for n, s := range data.Servers {
@@ -61,67 +82,143 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 			model = s
 		}
 	}
-	words := []string{"curl -sSfL https://get.k3s.io |"}
+	l := installLine{Install: i, d: d, args: []string{"server"}}
 	if strings.Contains(model.Version, "+k3s") {
-		words = append(words, "INSTALL_K3S_VERSION="+program.ShellWord(model.Version))
+		l.variables = append(l.variables, "INSTALL_K3S_VERSION="+program.ShellWord(model.Version))
 	} else if len(data.Bootstrap) > 0 {
-		notes = append(notes, "The cluster's k3s version is not known: set INSTALL_K3S_VERSION, and check the flags.")
+		l.note("The cluster's k3s version is not known: set INSTALL_K3S_VERSION, and check the flags.")
 	}
-	// The shell refuses the line while a missing secret is not set.
-	value := func(s setting) string {
-		if s.value != maskedValue && (i.ShowsSecrets || !secretFlag.MatchString(s.name)) {
-			return program.ShellWord(s.value)
-		}
-		notes = append(notes, fmt.Sprintf("First set the variable %s to the cluster's value.", variableOf(s.name)))
-		if s.name == "agent-token" {
-			notes = append(notes, "Another server has it in "+d.ServerFile(s.name)+".")
-		}
-		return `"${` + variableOf(s.name) + `:?}"`
+	l.addToken()
+	switch {
+	case i.AgentOf != "":
+		address := net.JoinHostPort(i.AgentOf, cmp.Or(d.Value("https-listen-port"), "6443"))
+		l.addVariable(setting{name: "url", value: "https://" + address})
+		l.args = []string{"agent"}
+	case d.service.file != "":
+		l.addOwnWords()
+	default:
+		l.addSettingsOf(model)
 	}
-	if i.Token != "" && i.AgentOf == "" {
-		words = append(words, "K3S_TOKEN_FILE="+InstallTokenFile)
-	} else {
-		words = append(words, "K3S_TOKEN="+value(setting{name: "token", value: cmp.Or(i.Token, maskedValue)}))
+	needsKey := model.keyState != "" && i.AgentOf == "" && !exists(d.SecretsKeyFile())
+	if needsKey && i.Token != "" && !data.Bootstrap.HasSecretsKey([]byte(i.Token)) {
+		l.note("First copy %s from a server. The datastore lacks that key for the Secrets.", d.SecretsKeyFile())
 	}
-	if i.AgentOf != "" {
-		url := "https://" + net.JoinHostPort(i.AgentOf, cmp.Or(d.Value("https-listen-port"), "6443"))
-		return strings.Join(append(words, "K3S_URL="+program.ShellWord(url), "sh -s - agent"), " "), notes
+	words := slices.Concat([]string{"curl -sSfL https://get.k3s.io |"}, l.variables, []string{"sh -s -"}, l.args)
+	return strings.Join(words, " "), l.notes
+}
+
+func (l *installLine) note(format string, args ...any) {
+	l.notes = append(l.notes, printer.Printable(fmt.Sprintf(format, args...)))
+}
+
+// addToken does not use K3S_TOKEN_FILE, which would override the token that the owner sets after a rotation.
+func (l *installLine) addToken() {
+	if l.Token == "" || l.AgentOf != "" {
+		l.addVariable(setting{name: "token", value: cmp.Or(l.Token, maskedValue)})
+		return
 	}
-	isReplaced := func(s setting) bool { return setupFlag.MatchString(s.name) }
-	flags := slices.DeleteFunc(slices.Clone(d.service.flags), isReplaced)
-	if d.service.file == "" {
-		flags = slices.DeleteFunc(slices.Clone(model.flags), func(s setting) bool { return !d.inherits(model, s) })
-		for _, name := range slices.Sorted(maps.Keys(model.env)) {
-			flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "K3S_"), "_", "-"))
-			s := setting{name: flag, value: model.env[name]}
-			if k3sVariable.MatchString(name) && flag != "data-dir" && d.inherits(model, s) { // k3s sets that one itself
-				words = append(words, name+"="+value(s))
+	l.variables = append(l.variables, `K3S_TOKEN="$(`+l.Sudo+"cat "+InstallTokenFile+`)"`)
+}
+
+func (l *installLine) addVariable(s setting) {
+	l.variables = append(l.variables, variableOf(s.name)+"="+l.value(s))
+}
+
+// value hides a secret behind a variable. The shell refuses the line while that variable is not set.
+func (l *installLine) value(s setting) string {
+	isHidden := secretFlag.MatchString(s.name) && !l.ShowsSecrets
+	if s.value != maskedValue && !isHidden {
+		return program.ShellWord(s.value)
+	}
+	l.note("First set the variable %s to the cluster's value.", variableOf(s.name))
+	if s.name == "agent-token" {
+		l.note("Another server has it in %s.", l.d.ServerFile(s.name))
+	}
+	return `"${` + variableOf(s.name) + `:?}"`
+}
+
+func (l *installLine) addOwnWords() {
+	for s, words := range eachFlag(l.d.service.words) {
+		switch {
+		case setupFlag.MatchString(s.name) && s.value != strayWord:
+		case secretFlag.MatchString(s.name) && !strings.HasPrefix(s.value, "$"):
+			l.args = append(l.args, "--"+s.name+"="+l.value(s))
+		default:
+			for _, word := range words {
+				l.args = append(l.args, program.ShellWord(word))
 			}
 		}
 	}
-	words = append(words, "sh -s - server")
-	for _, s := range flags {
-		if addressFlag.MatchString(s.name) && !isLocalHost(strings.Split(s.value, ",")[0]) {
-			notes = append(notes, "Check --"+s.name+": this machine does not have that address.")
-		}
-		words = append(words, program.ShellWord("--"+s.name))
-		if s.value != "true" {
-			words[len(words)-1] += "=" + value(s)
-		}
-	}
-	return strings.Join(words, " "), notes
+	l.checkMachine(nil)
 }
 
-// inherits reports whether this machine needs a setting of a server on its command line.
-func (d Datastore) inherits(from Server, s setting) bool {
-	own := d.list(s.name)
+func (l *installLine) addSettingsOf(from Server) {
+	var taken []setting
+	for _, name := range slices.Sorted(maps.Keys(from.env)) {
+		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "K3S_"), "_", "-"))
+		s := setting{name: flag, value: from.env[name]}
+		if k3sVariable.MatchString(name) && flag != "data-dir" && l.inherits(from, s) { // k3s sets that one itself
+			l.addVariable(s)
+			taken = append(taken, setting{name: name, value: s.value})
+		}
+	}
+	for _, s := range from.flags {
+		flag := program.ShellWord("--" + s.name)
+		switch {
+		case !l.inherits(from, s):
+			continue
+		case s.name == "":
+			l.args = append(l.args, l.value(s))
+		case secretFlag.MatchString(s.name): // the installer writes flags into a unit that all users can read
+			l.addVariable(s)
+		case s.value == "true":
+			l.args = append(l.args, flag)
+		case s.value == strayWord:
+			l.args = append(l.args, flag, strayWord)
+		default:
+			l.args = append(l.args, flag+"="+l.value(s))
+		}
+		taken = append(taken, s)
+	}
+	l.checkMachine(taken)
+}
+
+// inherits reports whether this machine needs a setting of a server on its command line. It notes the settings for
+// which the owner must choose another value.
+func (l *installLine) inherits(from Server, s setting) bool {
+	own := l.d.list(s.name)
 	switch {
+	case s.name == "cluster-init" && s.value == strayWord:
 	case setupFlag.MatchString(s.name), s.name == "config", s.name == "config-file", s.turnsElectionOff():
 		return false
 	case slices.Contains(own, s.value), s.value == maskedValue && len(own) > 0:
 		return false
-	case addressFlag.MatchString(s.name):
-		return isLocalHost(strings.Split(s.value, ",")[0])
+	case s.isOtherAddress(), nodeFlag.MatchString(s.inner().name) && from.Name != l.d.NodeName():
+		l.note("The command omits --%s=%s, which describes %s. Add this machine's value if it needs one.",
+			s.name, s.value, from.Name)
+		return false
 	}
-	return !nodeFlag.MatchString(s.name) || from.Name == d.NodeName()
+	return true
+}
+
+// isOtherAddress reports whether a setting has an address of the node that this machine does not have.
+func (s setting) isOtherAddress() bool {
+	address, _, _ := strings.Cut(s.inner().value, ",")
+	if host, _, err := net.SplitHostPort(address); err == nil {
+		address = host
+	}
+	ip := net.ParseIP(address)
+	return addressFlag.MatchString(s.inner().name) && ip != nil && !ip.IsUnspecified() && !isLocalHost(address)
+}
+
+// checkMachine notes the addresses and files that the local and further settings name, and that this machine lacks.
+func (l *installLine) checkMachine(further []setting) {
+	for _, name := range slices.Sorted(maps.Keys(l.d.values)) {
+		if i := slices.IndexFunc(l.d.values[name], setting.isOtherAddress); i >= 0 {
+			l.note("Check --%s=%s: this machine does not have that address.", name, l.d.values[name][i].value)
+		}
+	}
+	for _, path := range l.d.missingFiles(further) {
+		l.note("First copy or create %s: the k3s settings name that file, and this machine lacks it.", path)
+	}
 }

@@ -41,7 +41,7 @@ func TestInstallLine(t *testing.T) {
 		}
 		return found, nil
 	}
-	const tokenFile, mode = "K3S_TOKEN_FILE=" + InstallTokenFile, " K3S_KUBECONFIG_MODE=644 sh -s - server "
+	const tokenFile, mode = `K3S_TOKEN="$(cat ` + InstallTokenFile + `)"`, " K3S_KUBECONFIG_MODE=644 "
 	const agentToken = ` --agent-token="${K3S_AGENT_TOKEN:?}"`
 	restored := files{unitFile: "[Service]\nExecStart=/gone/k3s server -t old -d /ssd --agent-token secret"}
 	for name, c := range map[string]struct {
@@ -50,16 +50,17 @@ func TestInstallLine(t *testing.T) {
 		want    string
 	}{
 		"a second server": {
-			nil, Install{Token: "pw"}, tokenFile + mode + "--secrets-encryption --kubelet-arg='--a=$(b)'" + agentToken,
+			nil, Install{Token: "pw"}, tokenFile + mode + `K3S_AGENT_TOKEN="${K3S_AGENT_TOKEN:?}" ` +
+				"sh -s - server --secrets-encryption --kubelet-arg='--a=$(b)'",
 		},
 		"its own files, and no token": {
 			files{defaultConfigFile: "secrets-encryption: true\nagent-token: a"}, Install{},
-			`K3S_TOKEN="${K3S_TOKEN:?}"` + mode + "--kubelet-arg='--a=$(b)'",
+			`K3S_TOKEN="${K3S_TOKEN:?}"` + mode + "sh -s - server --kubelet-arg='--a=$(b)'",
 		},
-		"a new card": {restored, Install{Token: "pw"}, tokenFile + " sh -s - server --data-dir=/ssd" + agentToken},
+		"a new card": {restored, Install{Token: "pw"}, tokenFile + " sh -s - server -d /ssd" + agentToken},
 		"a new card on a terminal": {
 			restored, Install{Token: "pw", ShowsSecrets: true},
-			tokenFile + " sh -s - server --data-dir=/ssd --agent-token=secret",
+			tokenFile + " sh -s - server -d /ssd --agent-token=secret",
 		},
 		"an agent": {
 			nil, Install{Token: "pw", AgentOf: "::1"}, "K3S_TOKEN=pw K3S_URL='https://[::1]:6443' sh -s - agent",

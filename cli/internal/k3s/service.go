@@ -30,6 +30,13 @@ type service struct {
 	env      map[string]setting
 	envFiles []string // those that it reads if they exist
 	err      error    // the command line is not understood
+
+	unit string // the main file of a systemd service
+	// words follow "server", as the owner wrote them. Under systemd, their variables are not expanded.
+	words []string
+	// isPlain means that the unit runs k3s server directly, and that all users can read it.
+	isPlain      bool
+	commandWords []string // the program, and the words of commands such as ExecStartPre
 }
 
 // readService reads files only, so it also works for a service that is restored and was never loaded.
@@ -44,6 +51,9 @@ func readService(root, name string) service {
 	}
 	if i := slices.IndexFunc(args, func(arg string) bool { return arg == "server" || arg == "agent" }); i > 0 {
 		s.program, s.isAgent, s.flags = args[0], args[i] == "agent", parseFlags(args[i+1:], s.file)
+		if s.unit == "" {
+			s.words = args[i+1:]
+		}
 	} else if slices.ContainsFunc(args, func(arg string) bool { return movesData(root + arg) }) {
 		s.err = fmt.Errorf("cannot determine the k3s flags: change %s to run k3s server directly", s.file)
 	}
@@ -111,25 +121,32 @@ var (
 // go-systemd's parser does not fit: it misreads comments and CRLF within continued lines.
 func (s *service) readUnit(root, name string) (args []string) {
 	var command string
+	host, _ := os.Hostname() // without it, no Node matches
+	shortHost, _, _ := strings.Cut(host, ".")
+	specifiers := strings.NewReplacer(
+		"%N", name, "%p", name, "%n", name+".service", "%H", host, "%l", shortHost, "%%", "%")
 	for _, file := range unitFiles(root, name) {
+		s.unit = cmp.Or(s.unit, file)
 		data, _ := textfile.Read(file) // only root may read some of them
 		for _, option := range assignment.FindAllStringSubmatch(commentLine.ReplaceAllString(string(data), ""), -1) {
 			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
 			switch {
 			case key == "ExecStart":
 				s.file, command = file, strings.TrimLeft(value, "-+!")
+			case strings.HasPrefix(key, "Exec"):
+				s.commandWords = append(s.commandWords, splitWords(strings.TrimLeft(value, "-+!"))...)
 			case key == "Environment":
-				s.assign(file, splitWords(value))
+				s.assign(file, splitWords(specifiers.Replace(value)))
 			case key == "EnvironmentFile" && value == "":
 				s.envFiles = nil
 			case key == "EnvironmentFile":
-				names := strings.NewReplacer("%N", name, "%p", name, "%n", name+".service")
-				s.envFiles = append(s.envFiles, names.Replace(strings.TrimPrefix(value, "-")))
+				s.envFiles = append(s.envFiles, specifiers.Replace(strings.TrimPrefix(value, "-")))
 			}
 		}
 	}
 	s.readVariables(root)
-	for _, word := range splitWords(command) {
+	s.noteCommand(splitWords(command))
+	for _, word := range splitWords(specifiers.Replace(command)) {
 		if wordVariable.MatchString(word) {
 			args = append(args, splitWords(s.variable(word[1:]))...)
 			continue
@@ -138,6 +155,22 @@ func (s *service) readUnit(root, name string) (args []string) {
 		args = append(args, innerVariable.ReplaceAllStringFunc(word, expand))
 	}
 	return args
+}
+
+// noteCommand keeps the words of ExecStart if k3s's installer can write them again, with the same meaning and for the
+// same readers.
+func (s *service) noteCommand(words []string) {
+	if len(words) == 0 {
+		return
+	}
+	s.commandWords = append(s.commandWords, words[0])
+	info, err := os.Stat(s.unit)
+	isPublic := err == nil && info.Mode()&0o004 != 0
+	isDirect := len(words) > 1 && filepath.Base(words[0]) == "k3s" && words[1] == "server"
+	s.isPlain = isPublic && isDirect && s.file == s.unit
+	if s.isPlain {
+		s.words = words[2:]
+	}
 }
 
 // readScript returns the command line of an OpenRC service, as k3s's installer and Alpine write it.
@@ -194,32 +227,4 @@ func splitWords(text string) (words []string) {
 		}
 	}
 	return words
-}
-
-var shortFlags = map[string]string{
-	"c": "config", "d": "data-dir", "i": "node-ip", "o": "write-kubeconfig", "s": "server", "t": "token",
-}
-
-// parseFlags needs no list of k3s's flags, since k3s server takes no other arguments. A flag without a value gets
-// "true". In a Node's list of arguments, k3s splits --kubelet-arg --a=b into three words.
-func parseFlags(args []string, file string) (flags []setting) {
-	lacksValue, needsValue := false, false
-	for _, arg := range args {
-		isFlag := strings.HasPrefix(arg, "-") && !needsValue
-		switch {
-		case isFlag:
-			name, value, hasValue := strings.Cut(strings.TrimLeft(arg, "-"), "=")
-			name = cmp.Or(shortFlags[name], name)
-			if !hasValue {
-				value = "true"
-			}
-			flags, lacksValue = append(flags, setting{name, value, file}), !hasValue
-			needsValue = lacksValue && (strings.HasSuffix(name, "-arg") || strings.HasSuffix(name, "token"))
-		case lacksValue:
-			flags[len(flags)-1].value, lacksValue, needsValue = arg, false, false
-		case len(flags) > 0:
-			flags[len(flags)-1].value += "=" + arg
-		}
-	}
-	return flags
 }

@@ -22,7 +22,7 @@ func machine(t *testing.T, all files) Datastore {
 	t.Setenv("K3S_CONFIG_FILE", root+defaultConfigFile)
 	for name, text := range all {
 		_ = os.MkdirAll(filepath.Dir(root+name), 0o700)
-		if err := os.WriteFile(root+name, []byte(strings.ReplaceAll(text, "ROOT", root)), 0o600); err != nil {
+		if err := os.WriteFile(root+name, []byte(strings.ReplaceAll(text, "ROOT", root)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,15 +82,4 @@ func FuzzCommandLine(f *testing.F) {
 			t.Errorf("got %q, want %q", got, text)
 		}
 	})
-}
-
-func TestNamedFiles(t *testing.T) {
-	d := machine(t, files{
-		unitFile: start + "--kube-apiserver-arg=encryption-provider-config=/a --kubelet-arg config=/b " +
-			"--write-kubeconfig /no --resolv-conf /no --kubelet-arg log-file=/no",
-		defaultConfigFile: "kube-apiserver-arg: [audit-policy-file=/c, audit-log-path=/no]",
-	})
-	if got := slices.Sorted(slices.Values(d.NamedFiles())); !slices.Equal(got, []string{"/a", "/b", "/c"}) {
-		t.Errorf("got %q, want /a, /b and /c", got)
-	}
 }

@@ -2,9 +2,9 @@ package k3smove
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
+	"os/exec"
 	"slices"
 
 	"limpet/cli/internal/change"
@@ -50,24 +50,31 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 	if b.isWaiting() && !b.waitsForFounders() {
 		return []string{"When limpet has joined, run this to get the k3s install command: sudo limpet k3s setup"}, nil
 	}
-	install := k3s.Install{Token: b.findToken(data), ShowsSecrets: printer.IsTerminal(os.Stdout)}
+	install := k3s.Install{Token: b.findToken(data), ShowsSecrets: printer.IsTerminal(os.Stdout), Sudo: sudo()}
 	line, lines := b.store.InstallLine(data, install)
 	if install.Token == "" {
 		lines = append(lines, whereTokenIs)
-	} else if err := writeToken(install.Token); err != nil {
+	} else if err := b.prepareToken(data, install.Token); err != nil {
 		return nil, err
 	}
-	file, err := k3s.KeepVariables()
-	if file != "" {
-		lines = append(lines, "The k3s variables are now in "+file+", which its installer does not overwrite.")
+	for _, keep := range []func() (string, error){k3s.KeepVariables, b.store.KeepUnit} {
+		file, err := keep()
+		if err != nil {
+			return nil, err
+		}
+		if file != "" {
+			lines = append(lines, "Your settings of the k3s service are now in "+file+
+				", which its installer does not overwrite.")
+		}
 	}
 	for _, s := range data.Servers {
 		switch isOwn := s.Name == b.store.NodeName(); {
-		case isOwn && b.isAlone():
-			err = errors.Join(err, b.forgetNodePassword(ctx))
-		case isOwn && !exists("/etc/rancher/node/password"):
-			lines = append(lines, "k3s refuses a new machine with an old name. First run on another server:",
-				indented("sudo k3s kubectl delete node "+program.ShellWord(s.Name)))
+		case isOwn && b.isAlone(): // a restore may have brought no password, or that of another server
+			err = b.forgetNodePassword(ctx, s.Name)
+		case isOwn && !exists("/etc/rancher/node/password") && b.hasNodePassword(ctx, s.Name):
+			lines = append(lines, "k3s knows this name with another password. If this machine replaces that node, "+
+				"first run on another server:",
+				indented("sudo k3s kubectl -n kube-system delete secret "+program.ShellWord(s.Name+passwordSuffix)))
 		case !isOwn && s.IsSingle() && !b.isAlone():
 			name := printer.Printable(s.Name)
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")
@@ -83,12 +90,44 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 	return append(lines, title, indented(line)), err
 }
 
-// forgetNodePassword lets k3s accept this machine under its old name. A restore may have brought no password, or that
-// of another server, and no API server runs that could delete the Node. k3s creates the Secret anew (pkg/nodepassword).
-func (b *board) forgetNodePassword(ctx context.Context) error {
-	secret := b.store.Prefix() + "secrets/kube-system/" + b.store.NodeName() + ".node-password.k3s"
-	_, err := output(ctx, thisProgram, "etcdctl", "del", secret)
+// prepareToken overrides restored settings whose token is from before or after a rotation.
+func (b *board) prepareToken(data k3s.Data, token string) error {
+	if err := k3s.WriteInstallToken(token); err != nil {
+		return err
+	}
+	hasWrongToken := b.store.Value("token") != "" && !data.Bootstrap.Accepts([]byte(b.store.Value("token")))
+	hasWrongFile := b.store.Value("token-file") != "" && !data.Bootstrap.Accepts(b.store.Token())
+	if hasWrongToken || hasWrongFile {
+		return b.overrideToken(data)
+	}
+	return nil
+}
+
+// passwordSuffix follows the name of a Node in that of the Secret with its password (k3s, pkg/nodepassword).
+const passwordSuffix = ".node-password.k3s"
+
+func (b *board) passwordKey(node string) string {
+	return b.store.Prefix() + "secrets/kube-system/" + node + passwordSuffix
+}
+
+func (b *board) hasNodePassword(ctx context.Context, node string) bool {
+	found, err := listKeys(ctx, b.passwordKey(node), true)
+	return err != nil || len(found) > 0
+}
+
+// forgetNodePassword lets k3s accept another machine under the name of a Node, which keeps its labels and taints. It
+// needs no API server. k3s creates the Secret anew.
+func (b *board) forgetNodePassword(ctx context.Context, node string) error {
+	_, err := output(ctx, thisProgram, "etcdctl", "del", b.passwordKey(node))
 	return err
+}
+
+// sudo returns the start of a printed command that needs root.
+func sudo() string {
+	if _, err := exec.LookPath("sudo"); err != nil {
+		return ""
+	}
+	return "sudo "
 }
 
 func indented(command string) string { return "\n    " + command + "\n" }

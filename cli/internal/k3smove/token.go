@@ -19,7 +19,7 @@ const whereTokenIs = "sudo limpet k3s add-node prints the k3s token on a working
 	"too: see limpet help k3s/uninstall-k3s"
 
 // keyFiles are those of a server that follow from its token and its data.
-var keyFiles = []string{"token", "cred", "tls"}
+var keyFiles = []string{"tls", "token", "cred"}
 
 // tokenSettings returns the configuration file that overrides a wrong token. In k3s, token-file wins over token.
 func tokenSettings() string { return filepath.Join(filepath.Dir(k3s.OwnFile()), "limpet-token.yaml") }
@@ -60,11 +60,6 @@ func (b *board) findToken(data k3s.Data) string {
 	return ""
 }
 
-func writeToken(token string) error {
-	err := os.MkdirAll(filepath.Dir(k3s.InstallTokenFile), 0o755)
-	return cmp.Or(err, safefile.Write(k3s.InstallTokenFile, []byte(token+"\n")))
-}
-
 // errNoToken does not advise sudo K3S_TOKEN=…, since sudo logs its variables.
 var errNoToken = errors.New("this server lacks the cluster's k3s token: write it into " + k3s.InstallTokenFile +
 	", readable only by root, and repeat the command. " + whereTokenIs)
@@ -82,16 +77,36 @@ func (b *board) unlockK3s(ctx context.Context) error {
 	if token == "" {
 		return errNoToken
 	}
-	if err := cmp.Or(writeToken(token), os.MkdirAll(b.before.Keys, 0o700)); err != nil {
+	if err := cmp.Or(k3s.WriteInstallToken(token), os.MkdirAll(b.before.Keys, 0o700)); err != nil {
 		return err
 	}
+	// Without tls, k3s overwrites the files in cred that the data has. The key for Secrets may be nowhere else.
+	keepsCred := b.before.From.Kind == "" && !data.Bootstrap.HasSecretsKey([]byte(token))
 	for _, name := range keyFiles {
-		err = cmp.Or(err, moveIfExists(b.store.ServerFile(name), filepath.Join(b.before.Keys, name)))
+		if name != "cred" || !keepsCred {
+			err = cmp.Or(err, moveIfExists(b.store.ServerFile(name), filepath.Join(b.before.Keys, name)))
+		}
 	}
 	if os.Remove(b.before.Keys) != nil {
 		b.say("The server's own keys are kept in %s.", b.before.Keys)
 	}
-	return cmp.Or(err, safefile.WriteFor(tokenSettings(), []byte("token-file: "+k3s.InstallTokenFile+"\n"), 0o644, nil))
+	if err != nil {
+		return err
+	}
+	return b.overrideToken(data)
+}
+
+// overrideToken makes k3s start with the owner's token setting if that opens the data, and otherwise with
+// k3s.InstallTokenFile. An empty token-file overrides the K3S_TOKEN_FILE that the install line of v0.5.0 had.
+func (b *board) overrideToken(data k3s.Data) error {
+	file := k3s.InstallTokenFile
+	if own := b.store.Value("token"); own != "" && data.Bootstrap.Accepts([]byte(own)) {
+		file = `""`
+	}
+	if err := os.MkdirAll(filepath.Dir(tokenSettings()), 0o755); err != nil {
+		return err
+	}
+	return safefile.WriteFor(tokenSettings(), []byte("token-file: "+file+"\n"), 0o644, nil)
 }
 
 // restoreKeys undoes unlockK3s for a server that goes back to data of its own.

@@ -120,7 +120,8 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 		}
 	}
 	if !b.isAlone() && !b.hasK3s && !b.store.IsAgent() && !exists(k3s.InstallTokenFile) {
-		_ = writeToken(b.findToken(k3s.Data{})) // for a later run, if this one fails; prepareInstall checks it
+		// This is for a later run, if this one fails. prepareInstall checks the token.
+		_ = k3s.WriteInstallToken(b.findToken(k3s.Data{}))
 	}
 	forUndo := *cmp.Or(b.stored, &b.before)
 	forUndo.Done = false

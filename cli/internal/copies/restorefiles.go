@@ -1,0 +1,126 @@
+package copies
+
+import (
+	"bytes"
+	"os"
+	"slices"
+
+	"limpet/archive"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
+	"limpet/internal/member/kubeservers"
+)
+
+// restoresK3s reports whether a new disk gets the files of k3s, and not only those that the user has named.
+func (r *backupRestore) restoresK3s() bool {
+	return !r.c.IsSet("files") && slices.Contains(r.roots, kubeservers.K3sSettingsFolder)
+}
+
+func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
+	all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
+	if len(r.roots) == 0 {
+		d := k3s.Installed()
+		r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
+			_, err := os.Lstat(path)
+			isKept := r.board != nil && err == nil // a board keeps its own files
+			return isKept || d.IsReissued(path)
+		})
+		return nil
+	}
+	// k3s's service names its configuration file, and that names its data directory.
+	for done := []string{}; ; {
+		roots, d := r.roots, k3s.Installed()
+		if r.restoresK3s() {
+			roots = append(d.WithBackupPaths(roots, true), d.OptionalPaths()...)
+		}
+		roots = slices.DeleteFunc(slices.Clone(roots), func(path string) bool { return slices.Contains(done, path) })
+		if len(roots) == 0 {
+			return nil
+		}
+		done = append(done, roots...)
+		if err := r.restoreRoots(line, rev, roots, all); err != nil {
+			return err
+		}
+	}
+}
+
+// restoreRoots writes the files at or below roots. all has the last files of the restored member.
+func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []string, all archive.Bundle) error {
+	// These must not come from another board, or from a file that was deleted.
+	d := k3s.Installed()
+	ofMember := slices.Concat(d.ServicePaths(), d.OptionalPaths(), []string{d.SecretsKeyFile()})
+	roots = slices.DeleteFunc(roots, func(path string) bool {
+		return !r.c.IsSet("files") && slices.Contains(ofMember, path) && all != nil && len(all.Files(path)) == 0
+	})
+	files, missing, err := line.Files(r.c.Context, rev, roots)
+	if err != nil {
+		return err
+	}
+	if r.config != nil {
+		for _, path := range r.config.ownFiles(r.old) {
+			delete(files, path)
+		}
+	}
+	if !r.c.IsSet("files") {
+		missing = d.OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
+		r.dropUnwanted(files, d)
+	}
+	if err := files.CheckFree(); err != nil {
+		return err
+	}
+	r.result.Files = append(r.result.Files, files.Files("/")...)
+	r.result.MissingFiles = append(r.result.MissingFiles, missing...)
+	return files.WriteFiles()
+}
+
+// dropUnwanted removes the files that k3s creates again, and the optional ones that the new system has itself, such as
+// its certificate authorities.
+func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore) {
+	for _, path := range files.Files("/") {
+		if d.IsReissued(path) || slices.Contains(r.result.Files, path) {
+			delete(files, path)
+		}
+	}
+	kept := append(d.OptionalPaths(), k3s.InstallTokenFile)
+	if r.result.KeptData != "" { // files that have survived with the data are newer than the backup
+		kept = []string{"/"}
+	}
+	for _, root := range kept {
+		for _, path := range files.Files(root) {
+			if there, err := os.ReadFile(path); err == nil && !bytes.Equal(there, files[path].Data) {
+				r.result.note(path + " differs from the file in the backup, and was kept")
+				delete(files, path)
+			}
+		}
+	}
+}
+
+// restoreK3sKeys gives a k3s server the keys that the database needs, and warns of what is left to do. An installed
+// member gets them only with the data.
+func (r *backupRestore) restoreK3sKeys(line *archive.Line, database string) error {
+	data, d := readK3sData(database, r.result.warn), k3s.Installed()
+	var found k3s.Keys
+	isServer := r.board != nil && d.HasServer()
+	if isServer || r.restoresK3s() {
+		found = d.FindKeys(data, func(matches func([]byte) bool) []byte { return line.FindFile(r.c.Context, matches) })
+	}
+	if text := d.RestoreWarning(data, found); text != "" {
+		r.result.warn(text)
+	}
+	if r.board != nil {
+		r.board.k3sKeys = found
+		return nil
+	}
+	return d.WriteKeys(found)
+}
+
+// readK3sData reads all rows of a database, and so shows its progress.
+func readK3sData(database string, warn func(string)) k3s.Restored {
+	defer printer.NewProgressLine("looking for k3s's data").Clear()
+	data, err := k3s.ReadRestored(database)
+	if err != nil {
+		warn("cannot check whether k3s can start on this data: " + err.Error())
+		return k3s.Restored{}
+	}
+	return data
+}

@@ -1,0 +1,45 @@
+package k3s
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestRestoreBeforeRotations restores data from after --secrets-encryption was added, and from before the rotations of
+// that key and of the token.
+func TestRestoreBeforeRotations(t *testing.T) {
+	const (
+		first = `{"kind":"EncryptionConfiguration","name":"aescbckey"}`
+		later = `{"kind":"EncryptionConfiguration","name":"aescbckey-2026"}`
+	)
+	d := machine(t, files{
+		unitFile: start + "-d ROOT --secrets-encryption", "/server/token": "new",
+		"/server/cred/encryption-config.json": later,
+	})
+	data := Restored{Bootstrap{keyOf([]byte("old")): nil}, map[string]bool{"secret": true}}
+	found := d.FindKeys(data, func(matches func([]byte) bool) []byte {
+		for _, content := range []string{"new", later, "old", first} {
+			if matches([]byte(content)) {
+				return []byte(content)
+			}
+		}
+		return nil
+	})
+	if string(found.Token) != "old" || string(found.Secrets) != first {
+		t.Fatalf("got %s, want the old token and the first key", found)
+	}
+	data.Bootstrap = Bootstrap{keyOf([]byte("new")): nil}
+	if got := d.RestoreWarning(data, Keys{}); !strings.Contains(got, d.SecretsKeyFile()) {
+		t.Errorf("without the key: got the warning %q", got)
+	}
+	if err := d.WriteKeys(Keys{Secrets: found.Secrets}); err != nil {
+		t.Fatal(err)
+	}
+	if got := d.RestoreWarning(data, Keys{}); got != "" {
+		t.Errorf("with the key: got the warning %q", got)
+	}
+	if kept, _ := os.ReadFile(d.SecretsKeyFile() + ".before-restore"); string(kept) != later {
+		t.Errorf("got %q as the replaced key, want %q", kept, later)
+	}
+}
