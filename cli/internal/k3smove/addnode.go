@@ -2,10 +2,12 @@ package k3smove
 
 import (
 	"cmp"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -30,7 +32,7 @@ func addNodeCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "agent", Usage: "add an agent, which only runs pods and does not get limpet"},
 			&cli.StringFlag{Name: "replace",
-				Usage: "delete the Node of the lost member `NAME`, so that k3s accepts that hostname again"},
+				Usage: "let a new machine take over the Node of the lost member `NAME`, with its labels and taints"},
 			printer.OutputFlag(),
 		},
 		Action: program.WithArguments(0, 0, addNode),
@@ -58,7 +60,7 @@ func addNode(c *cli.Context, _ []string) error {
 		return err
 	}
 	line, err := b.joinLine(ch, true)
-	line = strings.Replace(line, " ", " K3S_TOKEN="+program.ShellWord(token)+" ", 1)
+	line = b.copyKeyCommand(data, token) + strings.Replace(line, " ", " K3S_TOKEN="+program.ShellWord(token)+" ", 1)
 	if c.Bool("agent") {
 		own, _ := os.ReadFile(b.store.ServerFile("agent-token")) // an older k3s has no such file
 		token, err = cmp.Or(strings.TrimSpace(string(own)), token), nil
@@ -67,7 +69,7 @@ func addNode(c *cli.Context, _ []string) error {
 	where := "the new machine"
 	if err == nil && c.IsSet("replace") {
 		name := c.String("replace")
-		where, err = "a new machine with the hostname "+name, b.deleteNode(data, name)
+		where, err = "a new machine with the hostname "+name, b.freeNodeName(data, name)
 	}
 	if err != nil {
 		return err
@@ -86,9 +88,9 @@ func (b *board) joinLine(ch *change.Change, showsToken bool) (string, error) {
 	return "LIMPET_TOKEN=" + text + " sh install.sh " + ch.JoinFlags(b.report), err
 }
 
-// deleteNode also removes the node's password, for which k3s would refuse the new machine.
+// freeNodeName deletes the password of a lost server's Node.
 // After a restore or a recovery, only the Node is left of the server.
-func (b *board) deleteNode(data k3s.Data, name string) error {
+func (b *board) freeNodeName(data k3s.Data, name string) error {
 	hasName := func(m cluster.MemberReport) bool { return strings.EqualFold(m.Name, name) }
 	i := slices.IndexFunc(b.report.Members, hasName)
 	isServer := slices.ContainsFunc(data.Servers, func(s k3s.Server) bool { return strings.EqualFold(s.Name, name) })
@@ -100,11 +102,19 @@ func (b *board) deleteNode(data k3s.Data, name string) error {
 	case !isServer:
 		b.say("k3s has no Node %s. If that server had a --node-name, repeat this command with that name.", name)
 		return nil
-	case printer.IsTerminal(os.Stdin) && !program.Confirm(b.c.App.ErrWriter, "Type yes to delete its Node: "):
-		return errors.New("nothing was changed")
 	}
-	name = strings.ToLower(name)
-	_ = b.releaseNode(b.c.Context, "node/"+name) // for a move by an earlier release; the Node may be gone
-	_, err := b.kubectl(b.c.Context, "delete", "node", name, "--ignore-not-found")
-	return err
+	return b.forgetNodePassword(b.c.Context, strings.ToLower(name))
+}
+
+// copyKeyCommand returns the commands that give a new server a key for Secrets that the data lacks, or "". Without
+// that file, the server would generate another key.
+func (b *board) copyKeyCommand(data k3s.Data, token string) string {
+	file := b.store.SecretsKeyFile()
+	key, err := os.ReadFile(file)
+	if err != nil || data.Bootstrap.HasSecretsKey([]byte(token)) {
+		return ""
+	}
+	dirs := program.ShellWord(b.store.ServerFile("")) + " " + program.ShellWord(filepath.Dir(file))
+	return fmt.Sprintf("%smkdir -p -m 700 %s && echo %s | base64 -d | %[1]sinstall -m 600 /dev/stdin %[4]s && ",
+		sudo(), dirs, base64.StdEncoding.EncodeToString(key), program.ShellWord(file))
 }
