@@ -60,6 +60,8 @@ type plan struct {
 	Steps []step   `json:"steps,omitempty"`
 	Next  []string `json:"next,omitempty"` // what is left to the user
 	Done  bool     `json:"done"`
+
+	keepsServices bool // so there is nothing to roll back
 }
 
 func (p *plan) addIf(isNeeded bool, text string, do func(context.Context) error) {

@@ -1,6 +1,7 @@
 package k3smove
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/migrate"
 	"limpet/server/datadir"
@@ -179,8 +181,9 @@ func (b *board) etcdNodes(ctx context.Context) ([]string, error) {
 // releaseCommands returns the arguments of kubectl that remove the etcd role of a Node, and a finalizer that would
 // block its deletion for ever.
 func releaseCommands(node string) [][]string {
-	const patch = `{"metadata":{"$deleteFromPrimitiveList/finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}`
-	return [][]string{{"patch", node, "-p", patch}, {"label", node, "node-role.kubernetes.io/etcd-"}}
+	const patch = `{"metadata":{"$deleteFromPrimitiveList/finalizers":["` + k3s.EtcdFinalizer + `"]}}`
+	// The label comes first: a Node whose deletion has begun disappears with its finalizer.
+	return [][]string{{"label", node, "node-role.kubernetes.io/etcd-"}, {"patch", node, "-p", patch}}
 }
 
 // releaseScript returns the releaseCommands as a user types them.
@@ -194,22 +197,26 @@ func releaseScript() (script string) {
 	return script
 }
 
-func (b *board) releaseNode(ctx context.Context, node string) (err error) {
-	for _, args := range releaseCommands(node) {
-		_, failure := b.kubectl(ctx, args...)
-		err = errors.Join(err, failure)
+// releaseNodes also releases the records of etcd's snapshots. It only warns, since k3s works either way.
+func (b *board) releaseNodes(ctx context.Context) (err error) {
+	kubectl := func(args ...string) []string {
+		out, failure := b.kubectl(ctx, args...)
+		err = cmp.Or(err, failure)
+		return strings.Fields(out)
 	}
-	return err
-}
-
-// releaseNodes only warns, since k3s works either way.
-func (b *board) releaseNodes(ctx context.Context) error {
-	nodes, err := b.etcdNodes(ctx)
-	for _, node := range nodes {
-		err = errors.Join(err, b.releaseNode(ctx, node))
+	if found, _ := listKeys(ctx, b.store.Prefix()+"k3s.cattle.io/etcdsnapshotfiles/", true); len(found) > 0 {
+		for _, file := range kubectl("get", "etcdsnapshotfiles.k3s.cattle.io", "--output=name") {
+			kubectl("patch", file, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+		}
+	}
+	for _, node := range kubectl("get", "nodes", "--output=name") {
+		for _, args := range releaseCommands(node) {
+			kubectl(args...)
+		}
 	}
 	if err != nil {
-		b.say("warning: the nodes keep their etcd role: %v. Run this for each server:\n%s\n", err, releaseScript())
+		b.say("warning: some nodes may still wait for the embedded etcd: %v. Run this for each node:\n%s\n",
+			err, releaseScript())
 	}
 	return nil
 }

@@ -21,13 +21,21 @@ type task struct {
 	follows  bool // another server of the same embedded etcd has imported
 	single   bool // k3s gets no leader elections
 	unlocks  bool // k3s may need another token and other keys
+	releases bool // Nodes have the finalizer of the embedded etcd
+	isSetUp  bool // neither service needs a change
 }
 
 func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	t, found, err := b.findTask(ctx)
 	p.Found = found
-	if t == nil || err != nil {
+	if err != nil {
 		return p, err
+	}
+	const release = "remove the etcd role from the nodes"
+	if t.isSetUp {
+		p.keepsServices = true
+		p.addIf(t.releases, release, b.releaseNodes)
+		return p, nil
 	}
 	if err := b.checkTask(ctx, t); err != nil {
 		return p, err
@@ -49,7 +57,7 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	p.addIf(t.unlocks, "give k3s the cluster's token and keys, if it has different ones", b.unlockK3s)
 	starts := b.hasK3s && (t.from.Kind != "" || !b.waitsForFounders())
 	p.addIf(starts, "start k3s and check that it sees its objects", b.startOnMember)
-	p.addIf(t.from.Kind == k3s.OwnEtcd && !t.follows, "remove the etcd role from the nodes", b.releaseNodes)
+	p.addIf(t.releases && starts, release, b.releaseNodes)
 	switch {
 	case starts && b.lacksBackup(t):
 		p.Next = []string{"k3s runs on limpet. Next, enable the backup: sudo limpet backup enable PLACE"}
@@ -67,7 +75,7 @@ func (b *board) lacksBackup(t *task) bool {
 	return !hasBackup && !t.follows && (b.report.Leader != "" || t.imports)
 }
 
-// findTask returns nil if there is nothing to do. found describes the board.
+// findTask also returns a description of the board.
 func (b *board) findTask(ctx context.Context) (t *task, found string, err error) {
 	t = new(task)
 	if t.from, err = b.findSource(ctx); err != nil {
@@ -90,6 +98,11 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	if b.hasK3s && b.report.Leader != "" {
 		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
 	}
+	leavesEtcd := t.from.Kind == k3s.OwnEtcd && !t.follows
+	t.releases = leavesEtcd || data.HasEtcdFinalizer
+	if b.store.IsLockedOut(k3s.Data{Bootstrap: data.Bootstrap}) && b.checkReady(ctx) != nil {
+		data.Alive = nil // a restore brings the key of the API server back for some seconds
+	}
 	isLockedOut := b.store.IsLockedOut(data)
 	mayNeedToken := b.hasK3s && !b.isAlone() && len(data.Bootstrap) == 0
 	t.unlocks = isLockedOut || mayNeedToken
@@ -103,8 +116,11 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	case moves:
 		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
 	case isSetUp && !isLockedOut && (b.store.IsAgent() || uses && b.settingsFit(ctx, t.single)):
-		return nil, "limpet is already set up for k3s, and requires client certificates. The setup has nothing to do.",
-			nil
+		t.isSetUp, found = true, "limpet is already set up for k3s, and requires client certificates."
+		if !t.releases {
+			found += " The setup has nothing to do."
+		}
+		return t, found, nil
 	case hasRun && !keeps && len(data.Bootstrap) == 0 && (!uses || !b.isWaiting() && b.lacksObjects(ctx)):
 		return nil, "", fmt.Errorf("k3s has run on this machine, but neither %s nor limpet has its data; mount its "+
 			"disk, or see limpet restore --help. To continue without that data, add --no-import",

@@ -114,6 +114,9 @@ func (b *board) remember(ctx context.Context, t *task) error {
 
 // setUp follows the plan, and goes back if a step fails.
 func (b *board) setUp(ctx context.Context, p plan) error {
+	if p.keepsServices {
+		return b.follow(ctx, p)
+	}
 	if b.isUnused { // a client may have written while the user read the plan
 		if err := b.checkReplaceable(ctx); err != nil {
 			return err
