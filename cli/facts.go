@@ -62,7 +62,8 @@ func k3sUses(*cli.Context, string, []string) (any, error) {
 // install k3s after a restore. The setup then stops no k3s, and closes no port that a client has used.
 func k3sFollows(r *cluster.Report) any {
 	isRestored := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
-		return len(r.Members) == 1 && m.Health != nil && m.Health.ServesK3s && len(m.Health.OpenURLs) == 0
+		isClosed := m.ID == r.Member && m.Health != nil && m.Health.ServesK3s && len(m.Health.OpenURLs) == 0
+		return isClosed && (len(r.Members) == 1 || m.Health.HasK3sFlag)
 	})
 	return !k3s.Installed().HasServer() && (isRestored || strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort))
 }

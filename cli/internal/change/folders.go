@@ -3,8 +3,10 @@ package change
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
@@ -58,6 +60,36 @@ func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
 		err = safefile.SyncDir(top)
 	}
 	return err
+}
+
+// TakeOverData gives a member's directories to the service's user, who may have another ID on a new system. It changes
+// only the files of each directory's owner, and follows no links within a directory. The directory itself comes last,
+// so that an interrupted call can be repeated.
+func TakeOverData(owner *safefile.Owner, dirs ...string) error {
+	for _, dir := range dirs {
+		var stat syscall.Stat_t
+		if owner == nil || syscall.Stat(dir, &stat) != nil || int(stat.Uid) == owner.UID {
+			continue
+		}
+		root, err := os.OpenRoot(dir)
+		if err != nil {
+			return err
+		}
+		err = fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
+			info, _ := root.Lstat(name)
+			if err != nil || name == "." || info == nil || info.Sys().(*syscall.Stat_t).Uid != stat.Uid {
+				return err
+			}
+			return root.Lchown(name, owner.UID, owner.GID)
+		})
+		if err == nil {
+			err = root.Lchown(".", owner.UID, owner.GID)
+		}
+		if err := errors.Join(err, root.Close()); err != nil {
+			return fmt.Errorf("give %s to the service's user: %w", dir, err)
+		}
+	}
+	return nil
 }
 
 // TryBackup returns an error if Apply would refuse the change, or if the service could not write to the folder of the

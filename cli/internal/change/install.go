@@ -33,6 +33,7 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 	switch installer("STEP") {
 	case "check":
 		c.say("%s", c.Value("backup")) // the service's user gets the ID that owns this directory
+		c.warnOfLostSettings()
 		return true, cmp.Or(c.checkIdentity(), c.checkRestore(), c.checkDisk("data-dir", c.dataDir(), c.old.DataDir),
 			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir))
 	case "set":
@@ -126,12 +127,25 @@ func (c installation) checkRestore() error {
 		return fmt.Errorf("no disk is mounted at %s, so %s cannot be read: mount its disk", point, from)
 	}
 	for _, dir := range []string{c.old.DataDir, c.dataDir()} {
-		if id, _ := datadir.ReadIdentity(dir); from != "" && hasMember(dir) && !id.Restoring {
+		id, _ := datadir.ReadIdentity(dir)
+		hasOutlivedSystem := c.Service == nil && id.InCluster() && !id.Fresh // limpet restore keeps such data
+		if from != "" && hasMember(dir) && !id.Restoring && !hasOutlivedSystem {
 			return fmt.Errorf("%s contains a member's data. To keep the data, omit --restore-from. To replace it, "+
-				"run %s-uninstall.sh first", dir, c.serviceName())
+				"run %s-uninstall.sh first. To restore only settings and files, add --keep-data to that",
+				dir, c.serviceName())
 		}
 	}
 	return nil
+}
+
+// warnOfLostSettings is for a first installation on data that has outlived its system.
+func (c installation) warnOfLostSettings() {
+	id, _ := datadir.ReadIdentity(c.dataDir())
+	if c.before == nil && id.Backup.Line != "" && c.Value("backup")+installer("RESTORE_FROM") == "" {
+		c.alert("%s has a member's data, but this system lacks its settings, such as those of its backup. To get "+
+			"them back, run %s-uninstall.sh --keep-data, and then install.sh --restore-from: see limpet help card-died",
+			c.dataDir(), c.serviceName())
+	}
 }
 
 // checkDisk checks the directory that key names, and that was old before. An installed member may keep one in memory,

@@ -209,9 +209,12 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 	if err := r.restoreSettings(line); err != nil {
 		return err
 	}
-	if r.cfg.DataDir == "" {
+	switch {
+	case r.cfg.DataDir == "":
 		err = r.restoreFiles(line, r.target.Revision)
-	} else {
+	case r.result.KeptData != "":
+		err = r.restoreAroundData(line)
+	default:
 		err = r.restoreMember(line)
 	}
 	switch {

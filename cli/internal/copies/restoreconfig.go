@@ -219,12 +219,16 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 // beside returns the path of a file in the folder of the configuration file.
 func (r *configRestore) beside(name string) string { return filepath.Join(filepath.Dir(r.file), name) }
 
-// chooseToken takes the given token, else that of the backup, else the one in the file. If there is none, it makes one,
-// unless the members have spoken without.
+// chooseToken takes the given token, else that of data that has survived, else that of the backup, else the one in the
+// file. If there is none, it makes one, unless the members have spoken without.
 func (r *configRestore) chooseToken(old *archive.Settings) {
 	file := cmp.Or(r.doc.Value("token-file"), r.beside("token"))
 	inFile, _ := server.ReadTokenFile(file) // it is usually missing
 	needsToken := r.doc.Value("listen-peer-urls")+r.doc.Value("initial-advertise-peer-urls") == ""
+	dir := r.doc.Value("data-dir")
+	if survived, err := server.StoredToken(dir); err == nil && hasWholeMember(dir) {
+		r.token = cmp.Or(r.token, survived.Reveal())
+	}
 	if old != nil {
 		needsToken = old.HasToken
 		r.token = cmp.Or(r.token, old.Token)

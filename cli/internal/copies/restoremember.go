@@ -86,7 +86,7 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 	if r.old == nil && len(r.roots) == 0 && !r.config.isGiven("backup-include") && line.Summary().FilesRevision > 0 {
 		r.roots = []string{"/"} // an older release has shipped files, but not the setting
 	}
-	if err := r.checkDataDir(); err != nil {
+	if err := r.checkSurvivor(line); err != nil {
 		return err
 	}
 	if err := r.config.writeKeyFiles(r.old); err != nil {
