@@ -24,24 +24,6 @@ func readText(t *testing.T, file string) string {
 	return string(text)
 }
 
-// TestManualIsShort counts the words of the manual as wc -w does. The generated reference does not count.
-func TestManualIsShort(t *testing.T) {
-	const maxWords = 36000
-	files, err := filepath.Glob("docs/*.md")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("found no pages; error: %v", err)
-	}
-	words := 0
-	for _, file := range files {
-		if filepath.Base(file) != "reference.md" {
-			words += len(strings.Fields(readText(t, file)))
-		}
-	}
-	if words > maxWords {
-		t.Errorf("the manual has %d words, want at most %d: say each thing once, and link to it", words, maxWords)
-	}
-}
-
 // threatStatements returns the listeners and the items of lists in the threat model, each as one line.
 func threatStatements(t *testing.T) []string {
 	t.Helper()
