@@ -21,6 +21,7 @@ var releases = []string{
 	withWitnessAndBackup,
 	withChecksums,
 	withCompression,
+	withSiteFiles,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -32,6 +33,9 @@ const withChecksums = "37384db3"
 
 // withCompression is the first release that compresses its raft log, and labels its backups.
 const withCompression = "8f221bcd"
+
+// withSiteFiles is the first release that has NAME.site, shared backup settings and limpet.db.compaction.
+const withSiteFiles = "4de6dff0"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves
