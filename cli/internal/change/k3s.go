@@ -36,7 +36,12 @@ func WithoutK3s(ctx context.Context, w io.Writer, dataDir string, replaceData fu
 			defer cancel()
 			_, _ = fmt.Fprintln(w, "starting k3s")
 			defer printer.NewProgressLine("k3s").Clear()
-			err = errors.Join(err, Control(ctx, "k3s", "start"))
+			failure := Control(ctx, "k3s", "start")
+			if failure != nil && err == nil {
+				failure = fmt.Errorf("the data was replaced, but k3s does not start: %w. If the data is from before a "+
+					"rotation of the k3s token or keys, run: sudo limpet k3s setup", failure)
+			}
+			err = errors.Join(err, failure)
 		}()
 		if err := Control(ctx, "k3s", "stop"); err != nil {
 			return err
