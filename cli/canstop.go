@@ -10,6 +10,7 @@ import (
 
 	"limpet/cli/connect"
 	"limpet/cli/internal/canstop"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/finding"
@@ -48,6 +49,12 @@ func memberVotes(r *cluster.Report) (v canstop.Votes) {
 	return v
 }
 
+// hasLastAPIServer returns false for a single k3s server, since waiting would not help it.
+func hasLastAPIServer(r *cluster.Report) bool {
+	isLast := r.K3s != nil && r.K3s.Running == 1 && r.K3s.Servers > 1
+	return isLast && k3s.Installed().IsAlive(k3s.Data{Alive: r.K3s.Addresses})
+}
+
 // testedReport makes a test write if the verdict depends on one, and if the member can.
 func testedReport(ctx context.Context, admin *server.Admin) (*cluster.Report, error) {
 	r, err := admin.Report(ctx)
@@ -62,8 +69,12 @@ func memberCanStopCommand() *cli.Command {
 	return &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster stays available without this machine's member",
 		Description: canstop.Description + "\nA test write checks the other voters' disks. Run the command as root.\n" +
-			"The command also fails if a member's certificate has expired.",
-		Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()},
+			"The command also fails if a member's certificate has expired, or if k3s has several servers\n" +
+			"and runs only on this machine. install.sh and the packages do not check k3s.",
+		Flags: []cli.Flag{
+			connect.DataDirFlag(), printer.OutputFlag(),
+			&cli.BoolFlag{Name: "ignore-k3s", Usage: "do not check k3s; use this if you only restart limpet"},
+		},
 		Action: func(c *cli.Context) error {
 			dir, err := connect.DataDir(c)
 			if err != nil {
@@ -73,7 +84,11 @@ func memberCanStopCommand() *cli.Command {
 			fetch := func(ctx context.Context) (*cluster.Report, error) {
 				return testedReport(ctx, server.AdminOf(dir))
 			}
-			return canstop.Report(c, fetch, memberVotes)
+			return canstop.Report(c, fetch, func(r *cluster.Report) canstop.Votes {
+				v := memberVotes(r)
+				v.HasLastAPIServer = !c.Bool("ignore-k3s") && hasLastAPIServer(r)
+				return v
+			})
 		},
 	}
 }

@@ -30,6 +30,9 @@ func printReport(w *strings.Builder, r *cluster.Report) {
 		printMembers(w, r)
 	}
 	printWitnessReport(w, r)
+	if r.K3s != nil {
+		fmt.Fprintf(w, "k3s: %v\n", r.K3s)
+	}
 	if best := r.ShippingMember(); best != nil {
 		copies.PrintBackupLines(w, best, best.BackupState())
 	}

@@ -18,6 +18,7 @@ import (
 	"limpet/internal/events"
 	"limpet/internal/localnet"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/peer"
@@ -118,6 +119,8 @@ type Config struct {
 	Health func() *Health
 	// Data returns the newest revision, and warnings about what Kubernetes has stored. It is called like DiskErr.
 	Data func() (revision int64, warnings []string)
+	// K3s counts the k3s servers, and expects no more than limit. It is called like DiskErr, and may be nil.
+	K3s func(limit int) *kubeservers.Count
 
 	WitnessKeys    WitnessKeys   // nil if the cluster has no token
 	WitnessAddress string        // where to call the witness, host:port; empty: where it was last seen

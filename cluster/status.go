@@ -101,6 +101,9 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 			r.Warnings = append(r.Warnings, text)
 		}
 	}
+	if count := s.self.cfg.K3s; count != nil {
+		r.K3s = count(report.MaxK3sServers(r))
+	}
 	if data := s.self.cfg.Data; data != nil {
 		var warnings []string
 		r.Revision, warnings = data()

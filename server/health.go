@@ -16,6 +16,7 @@ import (
 	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
 	"limpet/internal/memory"
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/startrev"
@@ -173,10 +174,33 @@ func unknownDiskKind(folder string) finding.Kind {
 	return finding.BackupDiskUnknown
 }
 
-// dataFacts is cluster.Config.Data. It reads the keys of Kubernetes only if they are current, and if the disk answers.
-func (r *replica) dataFacts() (revision int64, warnings []string) {
-	if r.node.Leader() != 0 && r.node.Status().Syncing < raftfsm.SlowSync {
-		warnings = kubeservers.Warnings(r.store.View())
+// canReadKeys reports whether the keys are current, and the disk answers.
+func (r *replica) canReadKeys() bool {
+	return r.node.Leader() != 0 && r.node.Status().Syncing < raftfsm.SlowSync
+}
+
+// dataFacts is cluster.Config.Data.
+func (p *peering) dataFacts() (revision int64, warnings []string) {
+	r := p.replica.Load()
+	if r.canReadKeys() {
+		warnings = p.kubeServers.Warnings(r.store.View())
 	}
 	return r.store.Rev(), warnings
+}
+
+// countK3s is cluster.Config.K3s.
+func (p *peering) countK3s(limit int) *kubeservers.Count {
+	if r := p.replica.Load(); r.canReadKeys() {
+		return p.kubeServers.Count(r.store.View(), limit)
+	}
+	return nil
+}
+
+// sampleKubeServers runs until ctx ends.
+func (p *peering) sampleKubeServers(ctx context.Context) {
+	for wait.Tick(ctx.Done(), kubeservers.SampleInterval) {
+		if r := p.replica.Load(); r != nil {
+			p.kubeServers.Sample(r.store.View(), r.node.Leader() != 0)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"log/slog"
@@ -16,6 +17,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/events"
 	"limpet/internal/finding"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 	"limpet/server/internal/notify"
@@ -46,7 +48,7 @@ type monitor struct {
 	urlErr   error                        // why the URL of the webhook could not be read
 	latest   atomic.Pointer[finding.List] // nil before the first look
 
-	certificatesEnd prometheus.Gauge
+	certificatesEnd, k3sServers, k3sRunning prometheus.Gauge
 
 	// The fields below are only for the goroutine of run.
 	verdict  *events.Damper
@@ -75,7 +77,15 @@ func newMonitor(env *environment, all *events.Log) *monitor {
 		Name: "limpet_certificate_expiry_timestamp_seconds",
 		Help: "Unix time at which the first of this member's certificate files expires, at most a minute old; 0: none.",
 	})
-	env.metrics.Registry.MustRegister(m.certificatesEnd)
+	m.k3sServers = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "limpet_k3s_servers",
+		Help: "Number of k3s servers, running or not, at most a minute old; 0: none, or not known.",
+	})
+	m.k3sRunning = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "limpet_k3s_servers_running",
+		Help: "How many of limpet_k3s_servers have a running API server.",
+	})
+	env.metrics.Registry.MustRegister(m.certificatesEnd, m.k3sServers, m.k3sRunning)
 	return m
 }
 
@@ -94,6 +104,9 @@ func (m *monitor) run(ctx context.Context, local *cluster.Local) {
 			return // the report may be incomplete
 		}
 		m.latest.Store(&r.Findings)
+		k3s := cmp.Or(r.K3s, new(kubeservers.Count))
+		m.k3sServers.Set(float64(k3s.Servers))
+		m.k3sRunning.Set(float64(k3s.Running))
 		isSettled := m.logFindings(r)
 		m.noteVerdict(r.Findings)
 		look := notify.Look{ID: r.Member, Name: r.Name, Findings: r.Findings.Problems()}

@@ -21,6 +21,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -34,6 +35,7 @@ type peering struct {
 	dir             *datadir.Dir
 	events          *events.Log
 	monitor         *monitor
+	kubeServers     kubeservers.Tracker
 	tokens          *datadir.TokenStore // nil: the member has no token
 	gossip          *discovery.Gossip   // nil: the member does not gossip
 	gossipChanged   chan struct{}       // holds one
@@ -140,7 +142,8 @@ func (p *peering) newLocal(
 		// Package cluster calls these only after setReplica.
 		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.replica.Load().diskErr() },
-		Data:           func() (int64, []string) { return p.replica.Load().dataFacts() },
+		Data:           p.dataFacts,
+		K3s:            p.countK3s,
 		NoData:         func() bool { return p.replica.Load().isUnwritten() },
 		OnOtherCluster: func(other *cluster.Description) { p.replica.Load().onOtherCluster(other) },
 		Backup: func() *cluster.BackupReport {

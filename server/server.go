@@ -218,6 +218,8 @@ func (s *Server) openPeers(context.Context) (err error) {
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
 	// Owner: lifecycle; ends when Stop cancels ctx.
 	s.life.wg.Go(func() { s.peering.monitor.run(ctx, s.peering.local) })
+	// Owner: lifecycle; ends when Stop cancels ctx.
+	s.life.wg.Go(func() { s.peering.sampleKubeServers(ctx) })
 	return nil
 }
 

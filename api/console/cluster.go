@@ -64,6 +64,9 @@ func (q *request) clusterPage() (*page, error) {
 	}
 	v.Charts = q.charts(r, v.Quota)
 	v.Tiles = []tile{lossTile(r), backupTile(r), cardTile(r)}
+	if r.K3s != nil {
+		v.Tiles = append(v.Tiles, k3sTile(r))
+	}
 	for _, f := range r.Findings {
 		switch f.Level {
 		case finding.OK:

@@ -35,6 +35,11 @@ func lossTile(r *cluster.Report) tile {
 	return t
 }
 
+func k3sTile(r *cluster.Report) tile {
+	level := levelOf(r, finding.K3sServers.Matches)
+	return tile{ID: "k3s", Title: "k3s", Value: r.K3s.String(), Detail: "with a running API server", Level: level}
+}
+
 func backupTile(r *cluster.Report) tile {
 	t := tile{ID: "backup", Title: "Backup", Value: "None", Detail: "no continuous backup"}
 	t.Level = levelOf(r, func(f finding.Finding) bool { return f.Topic == finding.Backup })

@@ -300,6 +300,17 @@ groups:
             That is more than 17 GB a day, without the database. A client writes constantly; limpet wear shows
             which keys. See limpet help slow/sd-cards.
 
+      # The finding becomes a warning only after five minutes, which is enough for a reboot.
+      - alert: LimpetK3sServerDown
+        expr: max by (job) (limpet_finding{job=~"limpet.*",id="k3s-servers",level="warning"})
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A k3s server of {{ $labels.job }} is down, or keeps restarting'
+          description: >-
+            limpet status names the server. Run limpet doctor there. If you have retired the server, delete its Node.
+            See limpet help doctor/k3s-servers.
+
       - alert: LimpetSnapshotsFail
         expr: max by (job) (limpet_finding{job=~"limpet.*",id="snapshot-failed"})
         for: 1h

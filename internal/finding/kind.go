@@ -17,6 +17,7 @@ const (
 	LoggedByOwner    Trait = 1 << iota // the member that it is about logs it where it happens
 	LoggedByAll                        // each member logs it where it happens
 	NotPosted                          // it is never sent to the webhook
+	BeginsAsNote                       // it is a note until it has lasted, so a note does not end a posted warning
 	derivedFromFacts                   // a rule of the report makes the finding, so a Log keeps only a notice
 )
 

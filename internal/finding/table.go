@@ -69,7 +69,7 @@ var (
 	K3sWrongToken = declare("k3s-wrong-token", Clients, Warning).
 			Advise("To give k3s the cluster's token and keys, run:").Run("limpet k3s setup")
 	K3sStopped = declare("k3s-stopped", Clients, Warning).
-			Advise("If that is intended, disable the service. Otherwise start it:")
+			Advise("To retire this server, delete its Node, and disable the service. Otherwise start it:")
 	K3sDown = declare("k3s-down", Clients, Warning).
 		Advise("A start can take minutes. If this lasts, read the log of k3s, and restart it:")
 	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
@@ -269,7 +269,10 @@ var (
 // The findings about clients.
 var (
 	ElectionsOff = declare("elections-off", Clients, Warning).Run("limpet k3s setup")
+	K3sServers   = declare("k3s-servers", Clients, OK).with(BeginsAsNote).follows(MemberAway)
 
+	K3sServersDown = K3sServers.At(Warning).
+			Advise("Run limpet doctor there. If you have retired a server, remove it with kubectl delete node.")
 	KubernetesOpen = declare("kubernetes-open", Clients, Warning).
 			Advise("Require client certificates there; see limpet help security. For k3s, run:").
 			Run("limpet k3s setup")

@@ -35,6 +35,8 @@ type Votes struct {
 	Untested []string // of those that answer, and could not be asked to write
 	// Obstacle says why it could not come back after a stop; empty if nothing is known against that.
 	Obstacle string
+	// HasLastAPIServer means that k3s has several servers, and runs only on this machine.
+	HasLastAPIServer bool
 }
 
 // Verdict is the JSON form of can-stop.
@@ -54,6 +56,9 @@ func (v Votes) Verdict() Verdict {
 		return Verdict{Reason: ObstacleText + printer.Printable(v.Obstacle)}
 	case v.Total == 0:
 		return Verdict{CanStop: true, Reason: "it does not vote now"}
+	case goesOn && v.HasLastAPIServer:
+		return Verdict{Reason: "the Kubernetes API would stop: no other k3s server runs. " +
+			"If you only restart limpet, add --ignore-k3s"}
 	case goesOn && len(v.Untested) > 0:
 		names := printer.Printable(strings.Join(v.Untested, " and "))
 		return Verdict{true, "enough voters answer, but it is unknown whether " + names + " can write", v.Untested}

@@ -47,6 +47,9 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 
 // stopRefusal returns why the member or witness, as role says, must not stop now. It is empty if it may stop.
 func stopRefusal(c *cli.Context, role string, flags []string) (any, error) {
+	if role == "member" { // the callers restart only limpet, which k3s survives
+		flags = append([]string{"--ignore-k3s"}, flags...)
+	}
 	if _, err := OutputOf(c.App, append([]string{role, "can-stop"}, flags...)); err != nil {
 		return err.Error(), nil
 	}

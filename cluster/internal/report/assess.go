@@ -66,6 +66,7 @@ func (r *Report) assess() {
 		r.assessDamage(r.Name, r.Damage)
 	}
 	r.assessKeyMemory()
+	r.assessK3s()
 	r.assessBackup()
 	r.assessDifferences()
 	r.assessSecurity()

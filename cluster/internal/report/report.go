@@ -11,6 +11,7 @@ import (
 	"limpet/internal/events"
 	"limpet/internal/finding"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/site"
 	"limpet/txn"
 )
@@ -49,6 +50,8 @@ type Report struct {
 	Damage *DamageReport `json:"damage,omitempty"`
 	// KeyMemory compares the keys with the memory of the smallest member; nil until the member has opened its log.
 	KeyMemory *keymemory.Usage `json:"key_memory,omitempty"`
+	// K3s is nil without k3s servers, and until the member has had a leader for 15 to 20 s.
+	K3s *kubeservers.Count `json:"k3s,omitempty"`
 
 	Revision int64         `json:"revision,omitempty"` // the newest one of the member that made the report
 	Alarms   []AlarmReport `json:"alarms,omitempty"`

@@ -1,36 +1,44 @@
 // Package kubeservers finds out from the keys of Kubernetes how many API servers use the store, and whether
 // controllers run without leader election. Two servers would then both schedule pods and run controllers.
 //
-// It compares only revisions, since the clocks of boards may be wrong.
+// It uses only revisions and this process's monotonic clock, since the wall clocks of boards may be wrong.
 package kubeservers
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"limpet/sqlstore"
 )
 
 const (
+	// renewedVersion is the version of a Key after its first renewal.
+	renewedVersion = 2
 	// settledVersion is the version of a Key after a minute. By then, an election has had a winner.
 	settledVersion = 7
 	// maxServers bounds the keys that are read for each report.
 	maxServers = 100
 )
 
-// Key is the key masterleases/ADDRESS of one API server. The server creates it when it starts, and renews it every
-// 10 s. The key expires after 15 s (Kubernetes, pkg/controlplane/reconcilers/lease.go).
+// Key is the key masterleases/ADDRESS of one API server. The server deletes it when it starts, creates it when it
+// is ready, and renews it every 10 s. The key expires after 15 s (Kubernetes, pkg/controlplane: reconcilers/lease.go
+// and controller/kubernetesservice).
 type Key struct {
 	Name                 string
 	Create, Mod, Version int64
+}
+
+func keysOf(v sqlstore.View, root string) (keys []Key) {
+	options := sqlstore.RangeOptions{KeysOnly: true, Limit: maxServers, NoCount: true}
+	found, _ := v.Range(root+"masterleases/", root+"masterleases0", options)
+	for _, row := range found.Rows {
+		keys = append(keys, Key{row.Key, row.Create, row.ID.Rev(), row.Version})
+	}
+	return keys
 }
 
 // Running returns the addresses of the servers that run at the same time. A server that has restarted with another
@@ -50,18 +58,20 @@ func youngest(keys []Key) Key {
 
 // Warnings returns a warning if several API servers run and leader elections are off. It returns nothing about keys
 // that cannot be read.
-func Warnings(v sqlstore.View) []string {
-	root, options := rootOf(v), sqlstore.RangeOptions{KeysOnly: true, Limit: maxServers}
-	found, _ := v.Range(root+"masterleases/", root+"masterleases0", options)
-	var keys []Key
-	for _, row := range found.Rows {
-		keys = append(keys, Key{row.Key, row.Create, row.ID.Rev(), row.Version})
-	}
+func (t *Tracker) Warnings(v sqlstore.View) []string {
+	root := rootOf(v)
+	keys := keysOf(v, root)
 	running := Running(keys)
 	if len(running) < 2 {
 		return nil
 	}
-	where := strings.Join(nodesWithoutElection(v, root), ", ")
+	var names []string
+	for _, n := range t.nodes.read(v, root) {
+		if n.skipsElection {
+			names = append(names, n.name)
+		}
+	}
+	where := strings.Join(names, ", ")
 	if where == "" && noElectionSince(v, root, youngest(keys)) {
 		where = "every server"
 	}
@@ -108,37 +118,6 @@ func noElectionSince(v sqlstore.View, root string, key Key) bool {
 	elects := writtenAfter("leases/kube-system/kube-scheduler", key.Create) ||
 		writtenAfter("leases/kube-system/kube-controller-manager", key.Create)
 	return key.Version >= settledVersion && hasControllers && !elects
-}
-
-// nodesWithoutElection returns the names of the k3s servers that have started with an election turned off. It leaves
-// out those that Kubernetes has marked as gone.
-func nodesWithoutElection(v sqlstore.View, root string) (names []string) {
-	nodes, end := root+"minions/", root+"minions0"
-	_, _ = v.Each(nodes, end, sqlstore.RangeOptions{}, func(row *sqlstore.Row) error {
-		if turnsElectionOff(row.Value) && !bytes.Contains(row.Value, []byte("node.kubernetes.io/unreachable")) {
-			names = append(names, strings.TrimPrefix(row.Key, nodes))
-		}
-		return nil
-	})
-	return names
-}
-
-// turnsElectionOff reads the annotation of a Node in which k3s lists its arguments at each start, also those from its
-// files (k3s, pkg/nodeconfig). In protobuf, the byte 0x12 and the value follow the name of an annotation.
-func turnsElectionOff(node []byte) bool {
-	_, rest, _ := bytes.Cut(node, []byte("k3s.io/node-args\x12"))
-	value, _ := protowire.ConsumeBytes(rest)
-	var args []string
-	_ = json.Unmarshal(value, &args) // other distributions have no such annotation
-	lists := map[string][]string{}
-	for i := 1; i < len(args); i++ {
-		flag := strings.Replace(args[i-1], "-manager", "", 1) // two lists have an older name without it
-		lists[flag] = append(lists[flag], args[i])
-	}
-	return slices.ContainsFunc([]string{"controller", "scheduler", "cloud-controller"}, func(name string) bool {
-		off, _ := ElectionOff(lists["--kube-"+name+"-arg"])
-		return off
-	})
 }
 
 // ElectionOff reports whether a list of k3s, such as kube-scheduler-arg, turns the leader election off, and

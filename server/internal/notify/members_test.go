@@ -113,3 +113,27 @@ func TestFlappingLineDoesNotFloodTheLog(t *testing.T) {
 		wantLines(t, log, 5, `msg="a member answers again" name=`+name)
 	})
 }
+
+func TestStoppedK3sIsPostedOnceAcrossARestart(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		webhook := notify.Receive(t, network)
+		cfg := membertest.Founders(t, network, 1)[0]
+		cfg.NotifyURL = notify.SecretURL
+		m := membertest.Start(t, cfg)
+		m.Put("/bootstrap/0123456789ab", "")
+		webhook.Take(10 * time.Minute) // about the open client port
+		m.Put("/registry/minions/board1",
+			"node-role.kubernetes.io/control-plane\x12\x04true k3s.io/node-args\x12\x0a[\"server\"]")
+		webhook.Want(12*time.Minute, "k3s runs on 0 of 1 server.")
+
+		m.Stop()
+		m = membertest.Start(t, cfg)
+		webhook.Want(15 * time.Minute)
+
+		for range 40 {
+			m.Put("/registry/masterleases/10.0.0.1", "")
+			time.Sleep(10 * time.Second)
+		}
+		webhook.Want(0, "A problem has cleared.")
+	})
+}

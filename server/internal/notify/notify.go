@@ -155,6 +155,7 @@ func (n *Notifier) Update(ctx context.Context, look Look) (looksSoon bool) {
 	if n.cfg.Webhook != nil && look.Ask != nil {
 		hasWaited := time.Since(n.dueSince) >= Pause // before the others are asked
 		others := look.Ask(ctx)
+		n.problems.prolong(look.Findings)
 		view.Keys = n.learn(view.Findings, others)
 		n.postNews(ctx, look, hasWaited && n.isTurnOf(look.ID, others))
 	} else {

@@ -84,6 +84,16 @@ func (all problems) observe(present finding.List, elsewhere []string) {
 	}
 }
 
+// prolong keeps a warning from ending while it is only a note, because a restarted member has not seen it last yet.
+func (all problems) prolong(findings finding.List) {
+	for _, f := range findings {
+		f.Level = finding.Warning
+		if p := all[Key(f)]; p != nil && !p.isPresent && finding.BeginsAsNote.AppliesTo(f) {
+			p.lastSeen = time.Now()
+		}
+	}
+}
+
 // current returns sorted keys. lasting has those of told that have not ended, and those that have lasted for
 // settleTime. changing has those that may soon be added to lasting, or leave it.
 func (all problems) current(told []string) (lasting, changing []string) {
