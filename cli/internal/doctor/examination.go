@@ -56,7 +56,7 @@ func examine(c *cli.Context, version string) (*examination, error) {
 	go func() { done <- e.run() }()
 	for step := "starting"; ; {
 		limit := c.Duration("timeout") + stepMargin
-		if step == testWriteStep || step == listStep {
+		if step == testWriteStep || step == listStep || step == renewalStep {
 			limit += testWriteTime
 		}
 		select {
@@ -307,7 +307,7 @@ func (e *examination) checkRestartPending() {
 	})
 	if len(changed) > 0 {
 		names := strings.Join(slices.Sorted(maps.Keys(changed)), ", ")
-		restart := strings.TrimSuffix("limpet member can-stop && "+e.service.command("restart"), " && ")
+		restart := strings.TrimSuffix("limpet member can-stop --ignore-k3s && "+e.service.command("restart"), " && ")
 		e.add(finding.RestartPending.Run(restart),
 			fmt.Sprintf("The running member's settings differ from those in %s: %s.", e.file, names))
 	}
@@ -327,7 +327,12 @@ func (e *examination) checkK3s() {
 	member := k3s.Member{Config: e.config, Running: true}
 	backsUpNothing := e.report.Backup != nil && e.report.Revision <= 1
 	member.ExpectsK3s = backsUpNothing || e.config != nil && e.config.K3s
-	list, data := k3s.Installed().Findings(ctx, member, k3sState(ctx))
+	d := k3s.Installed()
+	list, data := d.Findings(ctx, member, k3sState(ctx))
+	runs := slices.IndexFunc(list, func(f finding.Finding) bool { return finding.K3sRuns.Matches(f) && !f.IsUnknown })
+	if runs >= 0 && d.HasServer() && !e.renewsKey(d) {
+		list[runs] = d.DownFinding()
+	}
 	e.findings, e.k3sKeys = append(e.findings, list...), data.Bootstrap
 	for _, m := range e.report.Members { // the report has this finding only for k3s
 		isOpen := m.ID == e.report.Member && m.Health != nil && m.Health.HasKubernetes && len(m.Health.OpenURLs) > 0
@@ -335,6 +340,21 @@ func (e *examination) checkK3s() {
 			e.findings = append(e.findings, finding.OpenPort(m.Name, m.Health.OpenURLs[0]))
 		}
 	}
+}
+
+// renewalStep gets as much time as testWriteStep, which is more than k3s.RenewalTime.
+const renewalStep = "waiting for the API server of k3s"
+
+// renewsKey reports whether the API server of this machine renews its key. It waits for that only if the member has
+// seen no renewal, as in the first seconds after a start.
+func (e *examination) renewsKey(d k3s.Datastore) bool {
+	if count := e.report.K3s; count != nil && d.IsAlive(k3s.Data{Alive: count.Addresses}) {
+		return true
+	}
+	e.steps <- renewalStep
+	ctx, cancel := context.WithTimeout(e.c.Context, k3s.RenewalTime)
+	defer cancel()
+	return d.AwaitRenewal(ctx)
 }
 
 func k3sState(ctx context.Context) k3s.State {

@@ -44,7 +44,8 @@ func TestMemberThatRuns(t *testing.T) {
 		"warning [killed-for-memory]")
 	m.unit("ActiveState=active", "")
 	m.configure("log-level: debug\nmax-txn-ops: 7")
-	m.want(1, "warning [restart-pending]", ": max-txn-ops.", "`limpet member can-stop && systemctl restart limpet`")
+	m.want(1, "warning [restart-pending]", ": max-txn-ops.",
+		"`limpet member can-stop --ignore-k3s && systemctl restart limpet`")
 	m.configure("metrics: all")
 	m.want(1, "warning [settings-invalid]", `--metrics is "all"`, "![restart-pending]")
 	m.unit(fmt.Sprint("ActiveState=active,MainPID=", os.Getpid()), "")

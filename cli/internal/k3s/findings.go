@@ -90,7 +90,7 @@ func (d Datastore) health(data Data, s State) finding.Finding {
 	case cmp.Or(d.apiServerArg("endpoint-reconciler-type"), "lease") != "lease":
 		return finding.K3sRuns.Unknown().New("With this endpoint-reconciler-type, the API server cannot be checked.")
 	case !isAlive:
-		return finding.K3sDown.Run(d.command("restart")).New("k3s runs, but its API server does not write to limpet.")
+		return d.DownFinding()
 	}
 	return finding.K3sRuns.New("The k3s API server on this machine is running.")
 }
