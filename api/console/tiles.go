@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,7 +38,8 @@ func lossTile(r *cluster.Report) tile {
 
 func k3sTile(r *cluster.Report) tile {
 	level := levelOf(r, finding.K3sServers.Matches)
-	return tile{ID: "k3s", Title: "k3s", Value: r.K3s.String(), Detail: "with a running API server", Level: level}
+	value := fmt.Sprintf("%d of %d", r.K3s.Running, r.K3s.Servers)
+	return tile{ID: "k3s", Title: "k3s servers", Value: value, Detail: "with a running API server", Level: level}
 }
 
 func backupTile(r *cluster.Report) tile {
