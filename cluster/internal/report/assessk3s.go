@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
@@ -23,14 +22,16 @@ func (r *Report) assessK3s() {
 	if r.K3s == nil || slices.ContainsFunc(r.Findings, finding.Rehearsal.Matches) {
 		return
 	}
-	kind, text := finding.K3sServers, fmt.Sprintf("k3s runs on %v.", r.K3s)
+	count := fmt.Sprintf("k3s runs on %v.", r.K3s)
 	switch {
 	case len(r.K3s.Down) > 0:
-		kind = finding.K3sServersDown
-		text += fmt.Sprintf(" For %.0f minutes or more, it has been down or restarting on %s.",
-			kubeservers.RebootTime.Minutes(), strings.Join(r.K3s.Down, ", "))
+		const text = "%s On %s, it has been down or restarting for %.0f minutes or more."
+		for _, name := range r.K3s.Down { // one finding each, so that the webhook is told of each further loss
+			r.add(finding.K3sServersDown.About(name, fmt.Sprintf(text, count, name, kubeservers.RebootTime.Minutes())))
+		}
 	case r.K3s.Running < r.K3s.Servers:
-		kind = kind.At(finding.Note).Advise("A start or a reboot can take a few minutes.")
+		r.add(finding.K3sServers.At(finding.Note).Advise("A start or a reboot can take a few minutes.").New(count))
+	default:
+		r.add(finding.K3sServers.New(count))
 	}
-	r.add(kind.New(text))
 }

@@ -122,9 +122,11 @@ func TestStoppedK3sIsPostedOnceAcrossARestart(t *testing.T) {
 		m := membertest.Start(t, cfg)
 		m.Put("/bootstrap/0123456789ab", "")
 		webhook.Take(10 * time.Minute) // about the open client port
-		m.Put("/registry/minions/board1",
-			"node-role.kubernetes.io/control-plane\x12\x04true k3s.io/node-args\x12\x0a[\"server\"]")
+		const server = "node-role.kubernetes.io/control-plane\x12\x04true k3s.io/node-args\x12\x0a[\"server\"]"
+		m.Put("/registry/minions/board1", server)
 		webhook.Want(12*time.Minute, "k3s runs on 0 of 1 server.")
+		m.Put("/registry/minions/board2", server)
+		webhook.Want(12*time.Minute, "On board2")
 
 		m.Stop()
 		m = membertest.Start(t, cfg)
@@ -132,6 +134,7 @@ func TestStoppedK3sIsPostedOnceAcrossARestart(t *testing.T) {
 
 		for range 40 {
 			m.Put("/registry/masterleases/10.0.0.1", "")
+			m.Put("/registry/masterleases/10.0.0.2", "")
 			time.Sleep(10 * time.Second)
 		}
 		webhook.Want(0, "A problem has cleared.")

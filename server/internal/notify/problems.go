@@ -87,9 +87,14 @@ func (all problems) observe(present finding.List, elsewhere []string) {
 // prolong keeps a warning from ending while it is only a note, because a restarted member has not seen it last yet.
 func (all problems) prolong(findings finding.List) {
 	for _, f := range findings {
-		f.Level = finding.Warning
-		if p := all[Key(f)]; p != nil && !p.isPresent && finding.BeginsAsNote.AppliesTo(f) {
-			p.lastSeen = time.Now()
+		if f.Level != finding.Note || !finding.BeginsAsNote.AppliesTo(f) {
+			continue
+		}
+		prefix := Key(finding.Finding{ID: f.ID, Level: finding.Warning}) // for any member
+		for key, p := range all {
+			if !p.isPresent && strings.HasPrefix(key, prefix) {
+				p.lastSeen = time.Now()
+			}
 		}
 	}
 }
