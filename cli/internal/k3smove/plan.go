@@ -166,7 +166,7 @@ func (b *board) checkTask(ctx context.Context, t *task) error {
 	case isEmpty:
 		return errors.New("limpet has no Kubernetes objects, so k3s would start empty; omit --no-import")
 	case (len(t.settings) > 0 || b.isResumed()) && !b.isWaiting():
-		return b.limpet(ctx, io.Discard, "member", "can-stop")
+		return b.limpet(ctx, io.Discard, "member", "can-stop", "--ignore-k3s")
 	}
 	return nil
 }
