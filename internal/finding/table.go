@@ -72,6 +72,9 @@ var (
 			Advise("To retire this server, delete its Node, and disable the service. Otherwise start it:")
 	K3sDown = declare("k3s-down", Clients, Warning).
 		Advise("A start can take minutes. If this lasts, read the log of k3s, and restart it:")
+	K3sServersDiffer = declare("k3s-servers-differ", Clients, Warning).
+				Advise("Give all servers the same value, and restart k3s where you change it.")
+	K3sWaitsForEtcd = declare("k3s-waits-for-etcd", Clients, Note).Advise("Remove it:").Run("limpet k3s setup")
 	K3sWastesWrites = declare("k3s-wastes-writes", Clients, Note).
 			Advise("If k3s will never have a second server, turn leader elections off and restart k3s; " +
 			"see limpet help k3s.")

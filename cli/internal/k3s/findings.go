@@ -71,6 +71,7 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 		}
 		list = append(list, waste)
 	}
+	list = append(list, data.findings()...)
 	return append(list, health), data
 }
 

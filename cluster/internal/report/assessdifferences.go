@@ -37,7 +37,7 @@ func (r *Report) assessDifferences() {
 		}
 	}
 	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
-		r.add(finding.MembersAlike.New("All nodes have the same version, time and settings."))
+		r.add(finding.MembersAlike.New("All nodes have the same time, limpet version and limpet settings."))
 	}
 	expected := 0
 	for _, m := range known {
