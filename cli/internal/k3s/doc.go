@@ -4,5 +4,6 @@
 // store says about k3s. Datastore.Problems and Datastore.Findings judge both, and connect only to endpoints on this
 // machine. Datastore.InstallLine makes the command that installs k3s.
 //
-// Only envfile.go changes a file.
+// A new disk gets the owner's words and files as they were: see Datastore.ReadFiles and Datastore.KeepUnit. Only
+// envfile.go, WriteInstallToken and Datastore.WriteKeys change files.
 package k3s
