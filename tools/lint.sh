@@ -22,6 +22,12 @@ for file in $(git ls-files '*go.mod'); do
 	(cd "$module" && "$go" vet ./... && "$staticcheck" ./...) || status=1
 done
 
+# These flags are those of e2e/programs, which has compiled the imports with them. staticcheck would analyse all
+# imports once more.
+echo 'go vet: the stand-in for k3s'
+"$go" vet -C e2e/k3sconfig -trimpath -tags=standin -gcflags='all=-N -l -dwarf=false' -gcflags=std= \
+	-gcflags=golang.org/x/crypto/...= ./k3s || status=1
+
 echo 'shellcheck: all scripts'
 {
 	git ls-files '*.sh'

@@ -138,7 +138,12 @@ func replaceServer(t *testing.T, servers []*Machine, spare *Machine) {
 
 func (m *Machine) takeHostname(from *Machine) {
 	m.t.Helper()
-	m.Must("name=" + from.Name() + "; hostname $name && echo $name >/etc/hostname && echo 127.0.1.1 $name >>/etc/hosts")
+	m.setHostname(from.Name())
+}
+
+func (m *Machine) setHostname(name string) {
+	m.t.Helper()
+	m.Must("name=" + name + "; hostname $name && echo $name >/etc/hostname && echo 127.0.1.1 $name >>/etc/hosts")
 }
 
 // TestK3sOnThreeRealAPIServers installs three servers with the real kube-apiserver, and replaces one.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -19,20 +20,18 @@ import (
 // getK3s is the beginning of each command that installs k3s.
 const getK3s = "curl -sSfL https://get.k3s.io | "
 
-// buildStandIn builds the command internal/k3s once, and returns its path.
-var buildStandIn = sync.OnceValues(func() (string, error) {
-	path, err := filepath.Abs(repository + "/.cache/bin/k3s-stand-in")
-	if err != nil {
-		return "", err
-	}
+// k3sSource returns the directory of k3s's module, which has the installer, the manifests and other scripts.
+var k3sSource = sync.OnceValues(func() (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), buildDeadline)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-o", path, "./internal/k3s")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%s: %w\n%s", cmd, err, out)
+	cmd := exec.CommandContext(ctx, "go", "list", "-C", "../k3sconfig", "-find", "-f", "{{.Module.Dir}}",
+		"github.com/k3s-io/k3s/pkg/version")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", cmd, err)
 	}
-	return path, nil
+	return strings.TrimSpace(string(out)), nil
 })
 
 // bindReadOnly returns the option that shows a file of the test on a machine.
@@ -48,12 +47,12 @@ func bindReadOnly(t *testing.T, from, to string) string {
 // standInBinds returns the options with which a machine can install the stand-in for k3s.
 func standInBinds(t *testing.T) []string {
 	t.Helper()
-	program, err := buildStandIn()
+	source, err := k3sSource()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return []string{
-		bindReadOnly(t, program, "/opt/k3s/k3s"), bindReadOnly(t, "testdata/k3s", "/opt/k3s/scripts"),
+		bindReadOnly(t, proc.Binary(t, "k3s"), "/opt/k3s/k3s"), bindReadOnly(t, source, "/opt/k3s/source"),
 		bindReadOnly(t, "testdata/k3s/curl", "/usr/local/bin/curl"),
 	}
 }
@@ -91,16 +90,23 @@ func newNetForK3s(t *testing.T, count int, binds ...string) (*hosts.Net, []*Mach
 	t.Helper()
 	n, all := newMachines(t, count, append(k3sBinds(t, binds...), "--bind="+openTempDir(t)+":/mnt/nas")...)
 	for _, m := range all {
-		m.addSudoUser()
-		m.Must("chmod 711 /root")
-		t.Cleanup(func() {
-			if _, err := m.initPID(); err == nil && t.Failed() {
-				journal := m.Must("journalctl --no-pager -u k3s -u 'limpet*' -u etcd1")
-				t.Logf("the journal of %s:\n%s", m.Name(), lastLines(journal, 40))
-			}
-		})
+		m.prepareForK3s()
 	}
 	return n, all
+}
+
+// prepareForK3s adds the user, and logs the end of the journal if the test fails.
+func (m *Machine) prepareForK3s() {
+	m.t.Helper()
+	m.addSudoUser()
+	m.Must("chmod 711 /root")
+	m.t.Cleanup(func() {
+		if _, err := m.initPID(); err == nil && m.t.Failed() {
+			for _, units := range []string{"-u 'k3s*'", "-u 'limpet*' -u etcd1"} {
+				m.t.Logf("journalctl %s on %s:\n%s", units, m.Name(), m.Run("journalctl -n 30 "+units).Stdout)
+			}
+		}
+	})
 }
 
 // newK3sBoard returns one such machine, with a k3s server that is installed but not started.
@@ -114,11 +120,7 @@ func newK3sBoard(t *testing.T, binds ...string) *Machine {
 // useRealAPIServer makes the stand-in run the real kube-apiserver and kubectl.
 func (m *Machine) useRealAPIServer() {
 	m.t.Helper()
-	command := m.apiServerCommand(map[string]string{
-		"datastore-endpoint": "$endpoint", "datastore-cafile": "$ca", "datastore-certfile": "$cert",
-		"datastore-keyfile": "$key",
-	})
-	m.Write("/opt/k3s/apiserver", "exec "+command+" --bind-address=0.0.0.0", 0o644)
+	m.Write("/opt/k3s/apiserver", "", 0o644)
 }
 
 // k3sPassword returns the secret part of the token that the k3s server uses.

@@ -37,6 +37,13 @@ type source struct {
 // it.
 var kubeFlags = []string{"-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.2"}
 
+// k3sFlags turn optimisation off, which shortens the first build. The standard library is already compiled, and the
+// password hashes need the speed. tools/lint.sh repeats the flags, so that go vet compiles nothing again.
+var k3sFlags = []string{
+	"-trimpath", "-buildvcs=false", "-tags=standin", "-ldflags=-s -w",
+	"-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-gcflags=golang.org/x/crypto/...=",
+}
+
 var sources = map[string]source{
 	"etcd":                    {module: "e2e", pkg: "go.etcd.io/etcd/server/v3"},
 	"etcdutl":                 {module: "e2e", pkg: "go.etcd.io/etcd/etcdutl/v3"},
@@ -44,7 +51,8 @@ var sources = map[string]source{
 	"etcd-3.5":                {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/server/v3"},
 	"etcdctl-3.5":             {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/etcdctl/v3"},
 	"helm":                    {module: "e2e/helm", pkg: "helm.sh/helm/v4/cmd/helm"},
-	"kine":                    {module: "e2e/k3s", pkg: "github.com/k3s-io/kine"}, // without cgo
+	"k3s":                     {module: "e2e/k3sconfig", pkg: "./k3s", flags: k3sFlags}, // the stand-in
+	"kine":                    {module: "e2e/k3s", pkg: "github.com/k3s-io/kine"},       // without cgo
 	"kube-apiserver":          {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-apiserver", flags: kubeFlags},
 	"kube-controller-manager": {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-controller-manager", flags: kubeFlags},
 	"kubectl":                 {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kubectl", flags: kubeFlags},
@@ -164,7 +172,11 @@ func runBuild(cmd *exec.Cmd, dir string) error {
 func (s source) version() (string, error) {
 	sum := sha256.New()
 	fmt.Fprintln(sum, runtime.Version(), runtime.GOOS, runtime.GOARCH, s.pkg, s.flags)
-	for _, name := range []string{"go.mod", "go.sum"} {
+	own, err := fs.Glob(os.DirFS(s.module), filepath.Join(s.pkg, "*.go")) // none for a program of another project
+	if err != nil {
+		return "", err
+	}
+	for _, name := range append([]string{"go.mod", "go.sum"}, own...) {
 		text, err := os.ReadFile(filepath.Join(s.module, name))
 		if err != nil {
 			return "", err

@@ -1,13 +1,11 @@
-//go:build linux
+//go:build linux && standin
 
 package main
 
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -17,27 +15,21 @@ import (
 	"google.golang.org/grpc/backoff"
 )
 
-// store is a client of the datastore. It writes with the transactions of Kubernetes, since kine accepts no others.
-type store struct {
-	client                  *clientv3.Client
-	endpoint, ca, cert, key string
-}
+const storeTimeout = 10 * time.Second
 
-func connect(endpoint, ca, cert, key string) store {
+// store is a client of the datastore. It writes with the transactions of Kubernetes, since kine accepts no others.
+type store struct{ client *clientv3.Client }
+
+func connect(endpoint string, keys *tls.Config) store {
 	const delay = 200 * time.Millisecond
 	reconnect := grpc.ConnectParams{
 		Backoff: backoff.Config{BaseDelay: delay, Multiplier: 1, MaxDelay: delay}, MinConnectTimeout: storeTimeout,
 	}
 	config := clientv3.Config{
-		Endpoints: strings.Split(endpoint, ","), Logger: zap.NewNop(),
+		Endpoints: strings.Split(endpoint, ","), TLS: keys, Logger: zap.NewNop(),
 		DialOptions: []grpc.DialOption{grpc.WithConnectParams(reconnect)},
 	}
-	if ca != "" {
-		config.TLS = &tls.Config{RootCAs: x509.NewCertPool()}
-		config.TLS.RootCAs.AppendCertsFromPEM(must(os.ReadFile(ca)))
-		config.TLS.Certificates = []tls.Certificate{must(tls.LoadX509KeyPair(cert, key))}
-	}
-	return store{must(clientv3.New(config)), endpoint, ca, cert, key}
+	return store{must(clientv3.New(config))}
 }
 
 // checkQuorum makes a linearizable read.
@@ -78,11 +70,12 @@ func (s store) delete(ctx context.Context, key string) error {
 func (s store) write(ctx context.Context, op clientv3.Op) error {
 	key := string(op.KeyBytes())
 	_, revision, err := s.get(ctx, key)
-	if err != nil {
+	isDone := op.IsDelete() && revision == 0
+	if err != nil || isDone {
 		return err
 	}
 	txn := s.client.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(op)
-	if revision > 0 || op.IsDelete() {
+	if revision > 0 {
 		txn = txn.Else(clientv3.OpGet(key))
 	}
 	got, err := txn.Commit()
