@@ -32,7 +32,7 @@ FUZZTIME ?= 30s
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: aged compile-race e2e-board quick rules test-plain test-32 stories golden sim-owner sim-day
+.PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -194,6 +194,9 @@ e2e-board: ## write errors, power cuts and install.sh on emulated ARM boards, as
 e2e-failover: ## keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
 	bash .ci/packages.sh machines
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run 'TestFailoverOf$(RUN)' ./install
+
+e2e-disaster: ## k3s loses all cards and is restored, as root: RUN=AfterEtcd/3 for some
+	cd e2e && E2E_LONG=1 $(GO) test -parallel 3 -count=1 -timeout 90m -v -run 'TestK3sDisaster$(RUN)' ./install
 
 e2e-helm: ## the Helm chart
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
