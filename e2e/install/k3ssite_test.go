@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"limpet/e2e/hosts"
@@ -80,6 +81,9 @@ func (s *k3sSite) addServer(m *Machine, flags string) {
 	s.first().waitRegistered()
 	screen := s.first().typeLine("sudo limpet k3s add-node " + flags)
 	screen = m.typeLine(printedLine(s.t, screen, joinText))
+	if strings.Contains(screen, "leader elections on "+s.first().Must("hostname")+": "+setUpAgain) {
+		s.first().typeLine(setUpAgain)
+	}
 	m.typeLine(printedLine(s.t, screen, getK3s))
 }
 
