@@ -127,7 +127,7 @@ func (s *backupCluster) readFiles(ctx context.Context, l *archive.Line, database
 			if data.Accepts(content) {
 				hasToken, needsKey = true, data.NeedsKeyFile(content)
 			}
-			hasKey = hasKey || k3s.IsKeyFile(content)
+			hasKey = hasKey || data.IsKeyFile(content)
 		}
 	}
 	s.Files = slices.Compact(slices.Sorted(slices.Values(s.Files)))

@@ -89,13 +89,14 @@ func TestRestoreAcrossRotationsOfK3s(t *testing.T) {
 	client := connectTo(t, at)
 	_, err = client.Put(t.Context(), bootstrapKey, "")
 	membertest.Must(t, err)
-	_, err = client.Put(t.Context(), "/registry/secrets/a/b", "k8s:enc:aescbc:v1:aescbckey:")
+	_, err = client.Put(t.Context(), "/registry/secrets/a/b", "k8s:enc:aescbc:v1:aescbckey:"+
+		"0000000000000000\xcf\x08\x98\x53\x32\x09\x94\x16\x19\x03\x72\xfc\xd9\x00\x05\x48")
 	membertest.Must(t, err)
 	testtime.Until(t, "verify misses the key", func() bool {
 		out, err := limpet("backup", "verify", "--from", place, "--output", "json")
 		return err != nil && strings.Contains(out, "lacks_k3s_secrets_key")
 	})
-	write("cred/encryption-config.json", `{"kind":"EncryptionConfiguration","name":"aescbckey"}`)
+	write("cred/encryption-config.json", `{"name":"aescbckey","secret":"AAAAAAAAAAAAAAAAAAAAAA=="}`)
 	mustRun(t, send...)
 	mustRun(t, "backup", "verify", "--from", place)
 }

@@ -2,39 +2,48 @@ package k3s
 
 import (
 	"bytes"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/base64"
 	"errors"
 	"os"
 	"regexp"
+	"slices"
 
 	"limpet/archive"
 	"limpet/internal/member/kubeservers"
 	"limpet/sqlstore"
 )
 
-// These match the name of the first key of --secrets-encryption. Later keys have a time in their names, and k3s always
-// stores them in the data.
 var (
-	firstKeyInObject = regexp.MustCompile(`^k8s:enc:\w+:v1:(aescbc|secretbox)key:`)
-	firstKeyInFile   = regexp.MustCompile(`(aescbc|secretbox)key[^-\w]`)
+	// firstKeyPrefix begins an object that has the first key of --secrets-encryption. Later keys have a time in their
+	// names, and k3s always stores them in the data.
+	firstKeyPrefix = regexp.MustCompile(`^k8s:enc:(aescbc|secretbox):v1:(?:aescbc|secretbox)key:`)
+	// keyInFile matches a key in an EncryptionConfiguration, in JSON or YAML.
+	keyInFile = regexp.MustCompile(`\bsecret"?:\s*["']?([A-Za-z0-9+/]{22,43}=*)`)
 )
 
 // Restored says what k3s needs to read a database.
 type Restored struct {
 	Bootstrap
-	withFirstKey map[string]bool // by the keys of objects
+	// withFirstKey has the IV and the first block of each such object, or nil if it uses secretbox.
+	withFirstKey map[string][]byte
 }
 
 // ReadRestored reads a database file. The result is empty if k3s has not used that database.
 func ReadRestored(database string) (Restored, error) {
-	r := Restored{Bootstrap{}, map[string]bool{}}
+	r := Restored{Bootstrap{}, map[string][]byte{}}
 	return r, sqlstore.ReadFile(database, func(row *sqlstore.Row) error {
 		delete(r.withFirstKey, row.Key)
 		if row.Tombstone() {
 			delete(r.Bootstrap, row.Key)
 		} else if kubeservers.BootstrapKey.MatchString(row.Key) {
 			r.Bootstrap[row.Key] = bytes.Clone(row.Value)
-		} else if firstKeyInObject.Match(row.Value) {
-			r.withFirstKey[row.Key] = true
+		} else if found := firstKeyPrefix.FindSubmatch(row.Value); found != nil {
+			r.withFirstKey[row.Key] = nil
+			if sealed := row.Value[len(found[0]):]; string(found[1]) == "aescbc" && len(sealed) >= 2*aes.BlockSize {
+				r.withFirstKey[row.Key] = bytes.Clone(sealed[:2*aes.BlockSize])
+			}
 		}
 		return nil
 	})
@@ -45,9 +54,30 @@ func (r Restored) NeedsKeyFile(token []byte) bool {
 	return len(r.Bootstrap) > 0 && len(r.withFirstKey) > 0 && !r.HasSecretsKey(token)
 }
 
-// IsKeyFile reports whether a file has a key with the name of k3s's first one.
-func IsKeyFile(content []byte) bool {
-	return bytes.Contains(content, []byte("EncryptionConfiguration")) && firstKeyInFile.Match(content)
+// IsKeyFile reports whether a file has the keys of all these Secrets. The name of a key proves nothing, since each
+// server gives its own key the same name. For secretbox, it checks only the name: that cipher needs whole values.
+func (r Restored) IsKeyFile(content []byte) bool {
+	var keys []cipher.Block
+	for _, found := range keyInFile.FindAllSubmatch(content, -1) {
+		key, _ := base64.StdEncoding.DecodeString(string(found[1])) // an invalid one decrypts nothing
+		if block, err := aes.NewCipher(key); err == nil {
+			keys = append(keys, block)
+		}
+	}
+	for _, start := range r.withFirstKey {
+		decrypts := func(key cipher.Block) bool {
+			if start == nil {
+				return bytes.Contains(content, []byte(`"secretboxkey"`))
+			}
+			plain := make([]byte, aes.BlockSize)
+			cipher.NewCBCDecrypter(key, start[:aes.BlockSize]).CryptBlocks(plain, start[aes.BlockSize:])
+			return bytes.HasPrefix(plain, []byte("k8s\x00")) || bytes.HasPrefix(plain, []byte(`{"`))
+		}
+		if !slices.ContainsFunc(keys, decrypts) {
+			return false
+		}
+	}
+	return true
 }
 
 // Keys has what a restore has found in the backup for this machine. A field is nil if the machine has the right value
@@ -63,8 +93,8 @@ func (d Datastore) FindKeys(r Restored, find func(matches func([]byte) bool) []b
 		found.Token = token
 	}
 	own, _ := os.ReadFile(d.SecretsKeyFile())
-	if r.Accepts(token) && r.NeedsKeyFile(token) && !IsKeyFile(own) {
-		found.Secrets = find(IsKeyFile)
+	if r.Accepts(token) && r.NeedsKeyFile(token) && !r.IsKeyFile(own) {
+		found.Secrets = find(r.IsKeyFile)
 	}
 	return found
 }
@@ -106,7 +136,7 @@ func (d Datastore) RestoreWarning(r Restored, found Keys) string {
 			d.TokenFile() + guide
 	case !r.Accepts(token), found.Token != nil && d.HasServer():
 		return "k3s will not start: this data needs another token, as after k3s token rotate. " + setUp
-	case needsKey && !IsKeyFile(key) && found.Secrets == nil:
+	case needsKey && !r.IsKeyFile(key) && found.Secrets == nil:
 		return "k3s cannot read the Secrets in this data without their key. Before k3s starts, copy " +
 			d.SecretsKeyFile() + " from a server or an old disk" + guide
 	case needsKey && !hasFlag:

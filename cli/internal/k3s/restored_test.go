@@ -10,14 +10,16 @@ import (
 // that key and of the token.
 func TestRestoreBeforeRotations(t *testing.T) {
 	const (
-		first = `{"kind":"EncryptionConfiguration","name":"aescbckey"}`
-		later = `{"kind":"EncryptionConfiguration","name":"aescbckey-2026"}`
+		first = `{"name":"aescbckey","secret":"AAAAAAAAAAAAAAAAAAAAAA=="}`
+		later = `{"name":"aescbckey","secret":"BAAAAAAAAAAAAAAAAAAAAA=="}`
+		// openssl has encrypted "k8s\x00" with the first key.
+		secret = "0000000000000000\xcf\x08\x98\x53\x32\x09\x94\x16\x19\x03\x72\xfc\xd9\x00\x05\x48"
 	)
 	d := machine(t, files{
 		unitFile: start + "-d ROOT --secrets-encryption", "/server/token": "new",
 		"/server/cred/encryption-config.json": later,
 	})
-	data := Restored{Bootstrap{keyOf([]byte("old")): nil}, map[string]bool{"secret": true}}
+	data := Restored{Bootstrap{keyOf([]byte("old")): nil}, map[string][]byte{"secret": []byte(secret)}}
 	found := d.FindKeys(data, func(matches func([]byte) bool) []byte {
 		for _, content := range []string{"new", later, "old", first} {
 			if matches([]byte(content)) {
