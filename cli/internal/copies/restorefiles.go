@@ -2,12 +2,17 @@ package copies
 
 import (
 	"bytes"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"limpet/archive"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
+	"limpet/internal/fileutil"
 	"limpet/internal/member/kubeservers"
 )
 
@@ -63,7 +68,7 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 	}
 	if !r.c.IsSet("files") {
 		missing = d.OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
-		r.dropUnwanted(files, d)
+		r.dropUnwanted(files, d, line.Cluster())
 	}
 	if err := files.CheckFree(); err != nil {
 		return err
@@ -75,9 +80,19 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 
 // dropUnwanted removes the files that k3s creates again, and the optional ones that the new system has itself, such as
 // its certificate authorities.
-func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore) {
+func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, cluster string) {
 	for _, path := range files.Files("/") {
 		if d.IsReissued(path) || slices.Contains(r.result.Files, path) {
+			delete(files, path)
+		}
+	}
+	for _, path := range d.NamedFiles() {
+		// Root must neither fill a mount point, nor own directories in a user's home.
+		_, err := os.Stat(filepath.Dir(path))
+		isForeign := strings.HasPrefix(path, "/home/") || fileutil.MissingMount("/", path, fileutil.InMnt) != ""
+		if err != nil && isForeign && len(files.Files(path)) == 1 {
+			r.result.warn(fmt.Sprintf("%s was not restored. Mount or create its directory, and run: sudo limpet "+
+				"restore --cluster %s --recovery-key-file - --files %s", path, cluster, program.ShellWord(path)))
 			delete(files, path)
 		}
 	}

@@ -20,13 +20,18 @@ func (d Datastore) ServicePaths() []string {
 // SecretsKeyFile returns the file with the keys of --secrets-encryption.
 func (d Datastore) SecretsKeyFile() string { return d.ServerFile(rotatedFiles["EncryptionConfig"]) }
 
-// IsReissued reports whether a new disk must not get a file of the backup. Without the directory tls, k3s takes its
+// IsReissued reports whether a new disk must not get a file of the backup. Without tls/etcd, k3s takes its
 // CAs from the data, and so starts at any restored moment. It writes its kubeconfigs only when it issues their client
 // certificates, and exits without them (genClientCerts in pkg/daemons/control/deps).
 func (d Datastore) IsReissued(path string) bool {
 	name, isInTLS := strings.CutPrefix(path, d.ServerFile("tls")+"/")
+	if !isInTLS {
+		return false
+	}
 	isOfK3s := strings.HasPrefix(name, "client-") || strings.HasPrefix(name, "etcd/")
-	return isInTLS && (isOfK3s || !slices.Contains(d.NamedFiles(), path))
+	isCustomCA := strings.HasPrefix(name, "root-ca.") || strings.HasPrefix(name, "intermediate-ca.")
+	isOwners := isCustomCA || slices.Contains(d.NamedFiles(), path)
+	return isOfK3s || !isOwners
 }
 
 // BackupPaths returns the paths that a backup must have. They may not exist yet. The directory tls is among them

@@ -53,7 +53,7 @@ func pathsIn(settings []setting) map[string]string {
 	return paths
 }
 
-// namedPaths is pathsIn for the flags, the variables and the further commands of the service.
+// namedPaths is pathsIn for the flags, the variables and the programs of the service.
 func (d Datastore) namedPaths() map[string]string {
 	all := slices.Concat(slices.Collect(maps.Values(d.values))...)
 	for name, s := range d.service.env {
@@ -61,8 +61,8 @@ func (d Datastore) namedPaths() map[string]string {
 			all = append(all, s)
 		}
 	}
-	for _, word := range d.service.commandWords {
-		if !systemPath.MatchString(word) && !strings.HasPrefix(filepath.Base(word), "k3s") {
+	for _, word := range d.service.programs {
+		if !systemPath.MatchString(word) && filepath.Base(word) != "k3s" {
 			all = append(all, setting{value: word})
 		}
 	}
@@ -106,7 +106,7 @@ func (d Datastore) OptionalPaths() []string {
 	paths := d.NamedFiles()
 	for _, name := range []string{
 		"agent/etc/kubelet.conf.d", "agent/etc/containerd/config.toml.tmpl", "agent/etc/containerd/config-v3.toml.tmpl",
-		"server/manifests",
+		"agent/pod-manifests", "server/manifests", "server/static",
 	} {
 		paths = append(paths, filepath.Join(d.dataDir, name))
 	}

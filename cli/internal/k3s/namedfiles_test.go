@@ -11,7 +11,8 @@ func TestNamedFiles(t *testing.T) {
 		unitFile: start + "--kube-apiserver-arg=encryption-provider-config=/a --kubelet-arg config-dir=/b " +
 			"--write-kubeconfig /no --resolv-conf /d --kubelet-arg log-file=/no --a-future-flag /e " +
 			"--default-local-storage-path /volumes --kubelet-arg resolv-conf=/run/resolv.conf\n" +
-			"Environment=SSL_CERT_FILE=/f PATH=/no:/bin TMPDIR=/\nExecStartPre=-/bin/sh /g",
+			"Environment=SSL_CERT_FILE=/f PATH=/no:/bin TMPDIR=/\nExecStartPre=-/bin/sh /g\n" +
+			"ExecStartPre=test -f /no",
 		defaultConfigFile: "kube-apiserver-arg: [audit-policy-file=/c, audit-log-path=/no, etcd-prefix=/no, " +
 			"'tls-sni-cert-key=/h,/i:example.org']",
 	})
@@ -46,6 +47,7 @@ func TestCertificatesComeWithTheirKubeconfigs(t *testing.T) {
 	})
 	for name, want := range map[string]bool{
 		"tls/client-admin.crt": true, "tls/server-ca.crt": true, "tls/oidc.crt": false, "token": false,
+		"tls/root-ca.key": false,
 	} {
 		if got := d.IsReissued(d.ServerFile(name)); got != want {
 			t.Errorf("%s: got %v, want %v", name, got, want)

@@ -35,8 +35,8 @@ type service struct {
 	// words follow "server", as the owner wrote them. Under systemd, their variables are not expanded.
 	words []string
 	// isPlain means that the unit runs k3s server directly, and that all users can read it.
-	isPlain      bool
-	commandWords []string // the program, and the words of commands such as ExecStartPre
+	isPlain  bool
+	programs []string // of ExecStart, ExecStartPre and the like
 }
 
 // readService reads files only, so it also works for a service that is restored and was never loaded.
@@ -134,7 +134,7 @@ func (s *service) readUnit(root, name string) (args []string) {
 			case key == "ExecStart":
 				s.file, command = file, strings.TrimLeft(value, "-+!")
 			case strings.HasPrefix(key, "Exec"):
-				s.commandWords = append(s.commandWords, splitWords(strings.TrimLeft(value, "-+!"))...)
+				s.programs = append(s.programs, programOf(splitWords(strings.TrimLeft(value, "-+!"))))
 			case key == "Environment":
 				s.assign(file, splitWords(specifiers.Replace(value)))
 			case key == "EnvironmentFile" && value == "":
@@ -157,13 +157,20 @@ func (s *service) readUnit(root, name string) (args []string) {
 	return args
 }
 
+// programOf returns the program or the script that a command runs. Other arguments must not be restored: a command may
+// test for a file to see that a disk is mounted.
+func programOf(words []string) string {
+	words = append(words, "", "")
+	if name := filepath.Base(words[0]); name == "sh" || name == "bash" {
+		return words[1]
+	}
+	return words[0]
+}
+
 // noteCommand keeps the words of ExecStart if k3s's installer can write them again, with the same meaning and for the
 // same readers.
 func (s *service) noteCommand(words []string) {
-	if len(words) == 0 {
-		return
-	}
-	s.commandWords = append(s.commandWords, words[0])
+	s.programs = append(s.programs, programOf(words))
 	info, err := os.Stat(s.unit)
 	isPublic := err == nil && info.Mode()&0o004 != 0
 	isDirect := len(words) > 1 && filepath.Base(words[0]) == "k3s" && words[1] == "server"
