@@ -32,7 +32,11 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 	c := installation{change}
 	switch installer("STEP") {
 	case "check":
-		c.say("%s", c.Value("backup")) // the service's user gets the ID that owns this directory
+		owned := c.Value("backup") // the service's user gets the ID that owns this directory
+		if hasMember(c.dataDir()) {
+			owned = c.dataDir()
+		}
+		c.say("%s", owned)
 		c.warnOfLostSettings()
 		return true, cmp.Or(c.checkIdentity(), c.checkRestore(), c.checkDisk("data-dir", c.dataDir(), c.old.DataDir),
 			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir))
