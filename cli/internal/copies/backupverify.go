@@ -34,7 +34,7 @@ func verifyBackup(c *cli.Context) error {
 			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
 				err = errors.New("the included files lack the k3s token: run limpet doctor on a k3s server")
 			}
-			if err == nil && result.LacksSecretsKey {
+			if err == nil && result.LacksSecretsKey && !isReplaced(c.Context, l, lines) {
 				err = errors.New("the backup lacks the key with which k3s has encrypted the Secrets: " +
 					"run limpet backup send-files on a k3s server, with limpet v0.6.0 or later")
 			}
@@ -60,12 +60,21 @@ func verifyBackup(c *cli.Context) error {
 	})
 }
 
+// isReplaced reports whether a restore has replaced the cluster of l, whose backup then gets no further files.
+func isReplaced(ctx context.Context, l *archive.Line, all []*archive.Line) bool {
+	last, err := archive.Last(ctx, all)
+	return err == nil && last != l
+}
+
 func (s backupCluster) printChecks(w io.Writer) {
 	if s.Restored != nil {
 		printFact(w, "checked", "all hashes, and a restore of revision %d with %s",
 			s.Restored.Revision, plural.Count(s.Restored.Keys, "key"))
 	} else if len(s.Ranges) > 0 {
 		printFact(w, "checked", "all hashes; to test a restore and check the files, give --recovery-key-file")
+	}
+	if s.LacksSecretsKey {
+		printFact(w, "warning", "no file in this backup decrypts all k3s Secrets; see limpet help k3s/encrypt-secrets")
 	}
 	if s.HasK3sToken != nil && *s.HasK3sToken {
 		printFact(w, "k3s", "the backup has the token that this data needs")
