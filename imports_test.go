@@ -67,7 +67,7 @@ var allowedImports = []importRule{
 		"internal/finding", "internal/member/settings",
 	}},
 	{"cli/internal/k3smove", []string{
-		"internal/finding", "migrate", "textfile",
+		"archive", "internal/finding", "migrate", "textfile",
 		"cli/cmdline", "cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
 		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
 	}},

@@ -73,7 +73,11 @@ func (data Data) difference(valueOf func(Server) string) string {
 func (data Data) findings() (list finding.List) {
 	for _, name := range slices.Sorted(maps.Keys(criticalDefaults)) {
 		if text := data.difference(func(s Server) string { return s.critical(name) }); text != "" {
-			list = append(list, finding.K3sServersDiffer.New("The k3s flag --"+name+" is "+text+"."))
+			kind := finding.K3sServersDiffer
+			if name == "secrets-encryption" {
+				kind = kind.Advise("Copy the key before you add the flag: see limpet help k3s/encrypt-secrets.")
+			}
+			list = append(list, kind.New("The k3s flag --"+name+" is "+text+"."))
 		}
 	}
 	keys := data.difference(func(s Server) string {

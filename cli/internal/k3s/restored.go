@@ -2,6 +2,7 @@ package k3s
 
 import (
 	"bytes"
+	"context"
 	"crypto/aes"
 	"crypto/cipher"
 	"encoding/base64"
@@ -9,6 +10,8 @@ import (
 	"os"
 	"regexp"
 	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/archive"
 	"limpet/internal/member/kubeservers"
@@ -78,6 +81,18 @@ func (r Restored) IsKeyFile(content []byte) bool {
 		}
 	}
 	return true
+}
+
+// HasLostKey reports whether a running store has Secrets whose key is neither in the data nor on this machine.
+func (d Datastore) HasLostKey(ctx context.Context, list Lister, b Bootstrap, token string) bool {
+	if len(b) == 0 || !isOn(d.Value("secrets-encryption")) {
+		return false
+	}
+	if exists(d.SecretsKeyFile()) || b.HasSecretsKey([]byte(token)) {
+		return false
+	}
+	secrets, _ := list(ctx, d.Prefix()+"secrets/", false) // after an error, nothing is proven
+	return slices.ContainsFunc(secrets, func(kv *mvccpb.KeyValue) bool { return firstKeyPrefix.Match(kv.Value) })
 }
 
 // Keys has what a restore has found in the backup for this machine. A field is nil if the machine has the right value

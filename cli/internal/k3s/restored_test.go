@@ -1,9 +1,12 @@
 package k3s
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
 // TestRestoreBeforeRotations restores data from after --secrets-encryption was added, and from before the rotations of
@@ -43,5 +46,17 @@ func TestRestoreBeforeRotations(t *testing.T) {
 	}
 	if kept, _ := os.ReadFile(d.SecretsKeyFile() + ".before-restore"); string(kept) != later {
 		t.Errorf("got %q as the replaced key, want %q", kept, later)
+	}
+}
+
+func TestLostKeyNeedsProof(t *testing.T) {
+	d := machine(t, files{unitFile: start + "-d ROOT --secrets-encryption"})
+	for secret, want := range map[string]bool{"k8s\x00": false, "k8s:enc:aescbc:v1:aescbckey:": true} {
+		list := func(context.Context, string, bool) ([]*mvccpb.KeyValue, error) {
+			return []*mvccpb.KeyValue{{Value: []byte(secret)}}, nil
+		}
+		if got := d.HasLostKey(t.Context(), list, Bootstrap{keyOf([]byte("pw")): nil}, "pw"); got != want {
+			t.Errorf("%q: got %v, want %v", secret, got, want)
+		}
 	}
 }

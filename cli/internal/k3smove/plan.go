@@ -113,6 +113,10 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	switch isSetUp := len(t.settings) == 0 && !b.isResumed(); {
 	case t.unlocks && isLockedOut && b.findToken(data) == "":
 		return nil, "", errNoToken
+	case t.unlocks && b.store.HasLostKey(ctx, listKeys, data.Bootstrap, b.findToken(data)):
+		return nil, "", fmt.Errorf("the Secrets need the key in %s, and k3s would generate another one. First copy "+
+			"that file from another server, the backup or the old disk; see limpet help k3s/encrypt-secrets",
+			b.store.SecretsKeyFile())
 	case moves:
 		return t, fmt.Sprintf("k3s has its data in %v.%s", t.from, b.whatEnds(t.from)), nil
 	case isSetUp && !isLockedOut && (b.store.IsAgent() || uses && b.settingsFit(ctx, t.single)):

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"limpet/archive"
 	"limpet/cli/internal/k3s"
 	"limpet/safefile"
 	"limpet/server"
@@ -80,7 +81,14 @@ func (b *board) unlockK3s(ctx context.Context) error {
 	if err := cmp.Or(k3s.WriteInstallToken(token), os.MkdirAll(b.before.Keys, 0o700)); err != nil {
 		return err
 	}
-	// Without tls, k3s overwrites the files in cred that the data has. The key for Secrets may be nowhere else.
+	owners, _, _ := archive.ReadBundle([]string{b.store.ServerFile("tls")}) // after an error, they are only set aside
+	for _, path := range owners.Files("/") {
+		if b.store.IsReissued(path) {
+			delete(owners, path)
+		}
+	}
+	// Without its files in tls, k3s overwrites the files in cred that the data has.
+	// The key for Secrets may be nowhere else.
 	keepsCred := b.before.From.Kind == "" && !data.Bootstrap.HasSecretsKey([]byte(token))
 	for _, name := range keyFiles {
 		if name != "cred" || !keepsCred {
@@ -90,7 +98,7 @@ func (b *board) unlockK3s(ctx context.Context) error {
 	if os.Remove(b.before.Keys) != nil {
 		b.say("The server's own keys are kept in %s.", b.before.Keys)
 	}
-	if err != nil {
+	if err := errors.Join(err, owners.WriteFiles()); err != nil {
 		return err
 	}
 	return b.overrideToken(data)
