@@ -4,7 +4,6 @@ package install
 
 import (
 	"os"
-	"strings"
 	"testing"
 )
 
@@ -74,8 +73,8 @@ func TestK3sDataSurvivesTheCard(t *testing.T) {
 	s.first().checkClosed()
 }
 
-// TestK3sServersDiffer turns encryption on for one server, and then for the other, which generates another key. Then it
-// replaces that server, whose Node must keep its label.
+// TestK3sServersDiffer turns encryption on for one of two servers. Then it replaces the other, which must get that flag
+// and the key, and keep its label.
 func TestK3sServersDiffer(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
 		t.Skip("needs E2E_LONG=1")
@@ -86,13 +85,9 @@ func TestK3sServersDiffer(t *testing.T) {
 	first, second := s.first(), s.servers[1]
 	second.Must("! grep provider-id /etc/systemd/system/k3s.service")
 	second.waitRegistered()
-	for i, want := range []string{"--secrets-encryption is", "different keys"} {
-		s.servers[i].Must("echo 'secrets-encryption: true' >>" + k3sConfig)
-		s.servers[i].typeLine("sudo systemctl restart k3s")
-		first.waitDiagnosis(want, func(d diagnosis) bool {
-			return d.code != 0 && strings.Contains(d.find("k3s-servers-differ").Text, want)
-		})
-	}
+	first.Must("echo 'secrets-encryption: true' >>" + k3sConfig)
+	first.typeLine("sudo systemctl restart k3s")
+	checkSays(t, first.waitWarning("k3s-servers-differ").Text, "--secrets-encryption")
 
 	first.Must("k3s kubectl label node " + second.Name() + " shelf=top")
 	second.Poweroff()

@@ -29,3 +29,13 @@ func TestCriticalFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysOfServers(t *testing.T) {
+	for other, want := range map[string]int{"reencrypt_finished-aaaa": 0, "": 0, "start-bbbb": 1} {
+		a, b := serverWith("a", "--secrets-encryption"), serverWith("b", "--secrets-encryption")
+		a.keyState, b.keyState = "start-aaaa", other
+		if got := (Data{Servers: []Server{a, b}}).findings(); len(got) != want {
+			t.Errorf("%q: got %v, want %d findings", other, got, want)
+		}
+	}
+}

@@ -45,3 +45,13 @@ func TestSecondServerGetsOnlySharedFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedServerFollowsTheCluster(t *testing.T) {
+	d := machine(t, nil)
+	for running, want := range map[string]string{"-v 2": "--debug", "--secrets-encryption": "--secrets-encryption"} {
+		servers := []Server{serverWith(d.NodeName(), "--debug"), serverWith("other", running)}
+		if got, _ := argumentsFor(d, Data{Servers: servers, Alive: []string{"192.0.2.1"}}); got != want {
+			t.Errorf("beside a server with %s: got %q, want %q", running, got, want)
+		}
+	}
+}

@@ -76,12 +76,7 @@ type installLine struct {
 // A server gets the words of this machine's service, if a restore has brought that back. Otherwise it gets the flags
 // with which this machine, or else another server, has last started.
 func (d Datastore) InstallLine(data Data, i Install) (line string, notes []string) {
-	var model Server
-	for n, s := range data.Servers {
-		if n == 0 || s.Name == d.NodeName() {
-			model = s
-		}
-	}
+	model := d.modelServer(data)
 	l := installLine{Install: i, d: d, args: []string{"server"}}
 	if strings.Contains(model.Version, "+k3s") {
 		l.variables = append(l.variables, "INSTALL_K3S_VERSION="+program.ShellWord(model.Version))
@@ -105,6 +100,25 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 	}
 	words := slices.Concat([]string{"curl -sSfL https://get.k3s.io |"}, l.variables, []string{"sh -s -"}, l.args)
 	return strings.Join(words, " "), l.notes
+}
+
+// modelServer prefers the Node of this machine, unless the running servers have changed since it was lost.
+func (d Datastore) modelServer(data Data) (model Server) {
+	for n, s := range data.Servers {
+		if n == 0 || s.Name == d.NodeName() {
+			model = s
+		}
+	}
+	i := slices.IndexFunc(data.Servers, func(s Server) bool { return s.Name != d.NodeName() && !s.isUnreachable })
+	if i < 0 || len(data.Alive) == 0 || d.service.file != "" {
+		return model
+	}
+	for name := range criticalDefaults {
+		if other := data.Servers[i]; other.Version != model.Version || other.critical(name) != model.critical(name) {
+			return other
+		}
+	}
+	return model
 }
 
 func (l *installLine) note(format string, args ...any) {
