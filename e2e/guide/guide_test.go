@@ -227,7 +227,7 @@ func takesArguments(reference, name string) bool {
 var foreignFlags = []string{
 	"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from",
 	"restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set", "image",
-	"disable-agent", "datastore-",
+	"disable-agent", "datastore-", "secrets-encryption", "resolv-conf", "default-local-storage-path", "cluster-cidr",
 }
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.
