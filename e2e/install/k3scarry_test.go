@@ -80,9 +80,11 @@ func TestK3sServersDiffer(t *testing.T) {
 		t.Skip("needs E2E_LONG=1")
 	}
 	t.Parallel()
-	s := newK3sSite(t, 2)
+	s := newK3sSite(t, 3)
+	first, second, voter := s.first(), s.servers[1], s.servers[2]
+	s.servers = s.servers[:2]
 	s.install("--kubelet-arg provider-id=own://first")
-	first, second := s.first(), s.servers[1]
+	voter.typeLine(printedLine(t, first.typeLine("sudo limpet k3s add-node"), joinText)) // it keeps the quorum
 	second.Must("! grep provider-id /etc/systemd/system/k3s.service")
 	second.waitRegistered()
 	first.Must("echo 'secrets-encryption: true' >>" + k3sConfig)
