@@ -78,30 +78,37 @@ func (b *board) unlockK3s(ctx context.Context) error {
 	if token == "" {
 		return errNoToken
 	}
-	if err := cmp.Or(k3s.WriteInstallToken(token), os.MkdirAll(b.before.Keys, 0o700)); err != nil {
+	if err := k3s.WriteInstallToken(token); err != nil {
 		return err
 	}
+	// Without its files in tls, k3s overwrites the files in cred that the data has.
+	// The key for Secrets may be nowhere else.
+	keepsCred := b.before.From.Kind == "" && !data.Bootstrap.HasSecretsKey([]byte(token))
+	if err := b.setKeysAside(keepsCred); err != nil {
+		return err
+	}
+	return b.overrideToken(data)
+}
+
+// setKeysAside moves the keyFiles away. It puts back the files that the owner has added to tls.
+func (b *board) setKeysAside(keepsCred bool) error {
 	owners, _, _ := archive.ReadBundle([]string{b.store.ServerFile("tls")}) // after an error, they are only set aside
 	for _, path := range owners.Files("/") {
 		if b.store.IsReissued(path) {
 			delete(owners, path)
 		}
 	}
-	// Without its files in tls, k3s overwrites the files in cred that the data has.
-	// The key for Secrets may be nowhere else.
-	keepsCred := b.before.From.Kind == "" && !data.Bootstrap.HasSecretsKey([]byte(token))
+	err := os.MkdirAll(b.before.Keys, 0o700)
 	for _, name := range keyFiles {
-		if name != "cred" || !keepsCred {
-			err = cmp.Or(err, moveIfExists(b.store.ServerFile(name), filepath.Join(b.before.Keys, name)))
+		isKept := name == "cred" && keepsCred
+		if err == nil && !isKept {
+			err = moveIfExists(b.store.ServerFile(name), filepath.Join(b.before.Keys, name))
 		}
 	}
-	if os.Remove(b.before.Keys) != nil {
+	if errors.Is(os.Remove(b.before.Keys), os.ErrExist) { // it is not empty
 		b.say("The server's own keys are kept in %s.", b.before.Keys)
 	}
-	if err := errors.Join(err, owners.WriteFiles()); err != nil {
-		return err
-	}
-	return b.overrideToken(data)
+	return errors.Join(err, owners.WriteFiles())
 }
 
 // overrideToken makes k3s start with the owner's token setting if that opens the data, and otherwise with
