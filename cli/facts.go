@@ -63,7 +63,10 @@ func k3sUses(*cli.Context, string, []string) (any, error) {
 func k3sFollows(r *cluster.Report) any {
 	isRestored := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
 		isClosed := m.ID == r.Member && m.Health != nil && m.Health.ServesK3s && len(m.Health.OpenURLs) == 0
-		return isClosed && (len(r.Members) == 1 || m.Health.HasK3sFlag)
+		if !isClosed {
+			return false
+		}
+		return len(r.Members) == 1 || m.Health.HasK3sFlag
 	})
 	return !k3s.Installed().HasServer() && (isRestored || strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort))
 }

@@ -13,7 +13,7 @@ import (
 const RenewalTime = 15 * time.Second
 
 // AwaitRenewal returns true as soon as the API server of this machine renews its key, and false when ctx ends. A new
-// key is no renewal, since a server in a crash loop creates one at each start.
+// key does not count as a renewal, since a server in a crash loop creates one at each start.
 func (d Datastore) AwaitRenewal(ctx context.Context) bool {
 	versions := map[int64]int64{} // by the revision that has created the key
 	for {

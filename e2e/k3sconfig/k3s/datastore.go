@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// testAddress is where the tests reach kine and the embedded etcd.
+// testAddress is the address at which kine and the embedded etcd listen for the tests.
 const testAddress = "127.0.0.1:2399"
 
 // allowSocketFile accepts an endpoint with unix://, as k3s does from 1.35.5 on. The imported release refuses it.
@@ -25,7 +25,8 @@ func allowSocketFile() { drivers.Register("unix", kinehttp.New) }
 // hasEtcd reports whether pkg/cluster chooses the embedded etcd. That package does not export its choice.
 func (s *server) hasEtcd() bool {
 	isJoining := s.Token != "" && s.JoinURL != ""
-	isWanted := cmds.ServerConfig.DatastoreEndpoint == "" && (s.ClusterInit || isJoining)
+	isClustered := s.ClusterInit || isJoining
+	isWanted := cmds.ServerConfig.DatastoreEndpoint == "" && isClustered
 	return isWanted || exists(s.file("db/etcd/member/wal"))
 }
 

@@ -31,7 +31,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// kubectlPath is where a lightAPI takes command lines.
+// kubectlPath is the URL path at which a lightAPI accepts command lines.
 const kubectlPath = "/stand-in/kubectl"
 
 func runKubectl(c *cli.Context) error {
