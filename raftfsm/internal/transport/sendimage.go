@@ -18,6 +18,12 @@ const (
 	// imageBytesPerPause is how many bytes of an image add a second to the pause after it.
 	imageBytesPerPause = 10 << 20
 	maxImagePause      = time.Hour
+	// shortImagePause is the pause after a cause has ended. With raft's own pauses, the image follows within a minute.
+	shortImagePause = 30 * time.Second
+	// cheapBytesPerSecond is the rate at which images may be repeated without end.
+	cheapBytesPerSecond = 4 << 10
+	// maxHastyImages bounds the short pauses for a member that fails with each image. The image may be the cause.
+	maxHastyImages = 16
 )
 
 var (
@@ -46,6 +52,9 @@ type imageSender struct {
 	count       int // images since the member last had all committed entries
 	pausedUntil time.Time
 	isSuspect   bool // the last image was sent whole, and not adopted
+	// isUnready is set from a broken connection or a failed offer until the member accepts an offer.
+	isUnready bool
+	wasReady  bool // the member has accepted an offer since the last image
 	// unconfirmed is the request of that image. The member may have it, and adopt it at its next start.
 	unconfirmed *raft.InstallSnapshotRequest
 }
@@ -83,12 +92,39 @@ func (s *imageSender) noteResult(err error) (isNew bool) {
 		return err != nil && last.Error == ""
 	}
 	seconds := (1<<min(s.count, 12) - 1) * (1 + last.Sent/imageBytesPerPause)
-	s.pausedUntil = time.Now().Add(min(time.Duration(seconds)*time.Second, maxImagePause))
+	cheapPause := max(shortImagePause, time.Duration(last.Bytes/cheapBytesPerSecond)*time.Second)
+	s.pausedUntil = time.Now().Add(min(time.Duration(seconds)*time.Second, cheapPause, maxImagePause))
+	s.isUnready, s.wasReady = err != nil && !s.transfer.IsOwnError && last.Sent < last.Bytes, false
 	if last.Sent > 0 { // else the check has failed, or the flush
 		s.isSuspect = err != nil && last.Sent == last.Bytes
 	}
 	s.count++
 	return err != nil
+}
+
+// noteOffer records whether the member has accepted an offer. If it does so after a failure, the cause has ended.
+func (s *imageSender) noteOffer(isAccepted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isWorthTrying := s.wasReady || s.count < maxHastyImages
+	if isAccepted && s.isUnready && isWorthTrying && time.Until(s.pausedUntil) > shortImagePause {
+		s.pausedUntil = time.Now().Add(shortImagePause)
+	}
+	s.isUnready, s.wasReady = !isAccepted, s.wasReady || isAccepted
+}
+
+// offerImage reports whether the member can take an image, and needs one.
+func (t *Transport) offerImage(
+	s *imageSender, id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse,
+) (isWanted bool, err error) {
+	err = t.callWithImage(s.ctx, id, at, offerOf(*req, t.cfg.Images.Bytes()), resp, strings.NewReader(""))
+	isOlderRelease := err != nil && strings.Contains(err.Error(), tooShortText)
+	s.noteOffer(err == nil || isOlderRelease)
+	if isOlderRelease {
+		return true, nil
+	}
+	return err == nil && !resp.Success && resp.Term == req.Term, err
 }
 
 // InstallSnapshot implements raft.Transport. It first offers the database, which costs next to nothing, and reads it
@@ -106,15 +142,15 @@ func (t *Transport) InstallSnapshot(
 	isPaused := false
 	s.update(func() { isPaused = time.Now().Before(s.pausedUntil) })
 	if isPaused {
+		_, _ = t.offerImage(s, id, at, req, resp) // the result may shorten the pause
 		return errImagePaused
 	}
 	p.openImages.Add(1)
 	defer p.openImages.Add(-1)
 	p.holdLog(req.LastLogIndex)
 
-	err := t.callWithImage(s.ctx, id, at, offerOf(*req, t.cfg.Images.Bytes()), resp, strings.NewReader(""))
-	isOlderRelease := err != nil && strings.Contains(err.Error(), tooShortText)
-	if isOlderRelease || err == nil && !resp.Success && resp.Term == req.Term {
+	isWanted, err := t.offerImage(s, id, at, req, resp)
+	if isWanted {
 		err = t.sendImage(s, id, at, *req, resp)
 	}
 	isUnconfirmed := false
@@ -148,13 +184,13 @@ func (t *Transport) askForLastImage(
 	if last == nil {
 		return false, nil
 	}
-	err := t.callWithImage(s.ctx, id, at, offerOf(*last, t.cfg.Images.Bytes()), resp, strings.NewReader(""))
-	if err != nil && !strings.Contains(err.Error(), tooShortText) {
+	isWanted, err := t.offerImage(s, id, at, last, resp)
+	if err != nil {
 		s.noteResult(err)
 		return true, err
 	}
 	s.update(func() { s.unconfirmed = nil })
-	if err != nil || !resp.Success {
+	if isWanted || !resp.Success {
 		p.releaseLog()
 		return false, nil
 	}

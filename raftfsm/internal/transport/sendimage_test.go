@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -69,4 +70,75 @@ func TestLongImageToAnOlderRelease(t *testing.T) {
 		time.Sleep(maxHoldTime + time.Second)
 		wantHold(0)
 	})
+}
+
+// troubledMember accepts offers unless it is down. It fails each image: it reads all of it, or else breaks the
+// connection.
+type troubledMember struct {
+	*incomingTransport
+	isDown, readsAll bool
+	images           int
+}
+
+func (m *troubledMember) InstallSnapshot(
+	_ raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse,
+	data io.Reader,
+) error {
+	if m.isDown {
+		return io.ErrClosedPipe
+	}
+	resp.Term = req.Term
+	if req.Size == 0 {
+		return nil
+	}
+	m.images++
+	if m.readsAll {
+		_, _ = io.Copy(io.Discard, data)
+	}
+	return io.ErrClosedPipe
+}
+
+type imagesOfSize struct {
+	discardedImages
+	data []byte
+}
+
+func (i imagesOfSize) OpenImage(context.Context, bool) (int64, io.ReadCloser, error) {
+	return int64(len(i.data)), io.NopCloser(bytes.NewReader(i.data)), nil
+}
+
+func TestPauseOfImages(t *testing.T) {
+	const large = 16 << 20
+	for name, c := range map[string]struct {
+		bytes, failures            int
+		readsAll, reboots, resumes bool
+	}{
+		"small image":               {bytes: 1000, failures: 20, readsAll: true, resumes: true},
+		"the link is back":          {bytes: large, failures: 10, resumes: true},
+		"no sign of a change":       {bytes: large, failures: 10, readsAll: true},
+		"the member was rebooted":   {bytes: large, failures: 20, readsAll: true, reboots: true, resumes: true},
+		"each image kills a member": {bytes: large, failures: 20},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			member := &troubledMember{incomingTransport: newIncomingTransport(), readsAll: c.readsAll}
+			k := newTestTransport(member)
+			defer k.Stop()
+			k.cfg.Images = imagesOfSize{data: make([]byte, c.bytes)}
+			call := func() { // as raft repeats it
+				time.Sleep(10 * time.Second)
+				req := &raft.InstallSnapshotRequest{Term: 3, LastLogIndex: 7}
+				_ = k.InstallSnapshot("b", "b", req, new(raft.InstallSnapshotResponse), nil)
+			}
+			for member.images < c.failures {
+				call()
+			}
+			for i := range 6 {
+				member.isDown = c.reboots && i == 1
+				call()
+			}
+			if resumes := member.images > c.failures; resumes != c.resumes {
+				t.Errorf("%s: an image follows within a minute: got %t", name, resumes)
+			}
+		})
+	}
 }
