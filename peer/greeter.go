@@ -51,6 +51,7 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 	}
 	noticeKey := "from " + hello.Name + " " + host // a board that begins anew has another ID
 	if r := answer.Refusal; r != nil {
+		g.noteMistake(c, r, hello)
 		if r.Code == OtherMember || r.Code == NoMember {
 			return r // this is normal: an old address, or a start that is not finished
 		}
@@ -123,6 +124,17 @@ func (g *greeter) checkHello(self, caller Hello) *Refusal {
 	return g.cfg.Admit(caller)
 }
 
+// noteMistake reports whether a refusal means that a member's address belongs to another cluster now. If so, it calls
+// OnMistakenMember.
+func (g *greeter) noteMistake(c *conn, r *Refusal, other Hello) bool {
+	own := g.cfg.Self().Cluster
+	isMistake := r.Code == OtherMember && own != 0 && other.Cluster != 0 && other.Cluster != own
+	if isMistake && g.cfg.TLS != nil && !c.plain && g.cfg.OnMistakenMember != nil {
+		g.cfg.OnMistakenMember(other)
+	}
+	return isMistake
+}
+
 // alertTimeout is the time that the caller has to read an alert.
 const alertTimeout = time.Second
 
@@ -179,9 +191,7 @@ func (g *greeter) handshake(ctx context.Context, c *conn, host string, purpose P
 		if g.cfg.OnRefusal != nil {
 			g.cfg.OnRefusal(answer.Refusal)
 		}
-		ownCluster := g.cfg.Self().Cluster
-		isOtherCluster := ownCluster != 0 && answer.Cluster != 0 && answer.Cluster != ownCluster
-		if answer.Refusal.Code == OtherMember && isOtherCluster {
+		if g.noteMistake(c, answer.Refusal, answer.Hello) {
 			g.warn(noticeKey, "a member's address now belongs to another cluster", "member", fmt.Sprintf("%x", to),
 				"remote", remote, "there", answer.Name, "cluster", fmt.Sprintf("%x", answer.Cluster))
 		}

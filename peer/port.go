@@ -59,6 +59,9 @@ type Config struct {
 	Services func(grpc.ServiceRegistrar)
 	// OnRefusal, if set, is called when another member refuses this one.
 	OnRefusal func(*Refusal)
+	// OnMistakenMember, if set, is called on both sides when a call for a member reaches a member of another cluster.
+	// It gets the greeting of the other side. The connection must use TLS.
+	OnMistakenMember func(Hello)
 	// OnStreamBroken, if set, is called when a raft connection that member id has made ends. It must not block.
 	OnStreamBroken func(id uint64)
 	// Notices gets the problems with connections. If nil, the port makes its own Notices.
