@@ -143,9 +143,9 @@ sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or S
 	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestStories ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
-sim-owner: ## the same for the stories of an owner who errs
-	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestOwnerErrs ./internal/testbed/stories \
-		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
+sim-owner: ## the same for the stories of an owner who errs, and of one who is innocent
+	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestOwnerErrs|TestInnocentOwner' ./internal/testbed/stories \
+		-first-seed=$(or $(SEED),1) -owner-seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
 sim-day: ## each lasting trouble for a simulated day: RUN=dead_member for some
 	$(GO) test -count=1 -timeout 24h -v -run 'TestLastingTrouble/$(RUN)' ./internal/testbed/stories -trouble-time=24h

@@ -216,9 +216,10 @@ func keepCommand() *cli.Command {
 		Name:  "keep",
 		Usage: "serve this member's data, even though another cluster has replaced it",
 		Description: "A member stops serving when it finds that another cluster, such as a restored one, has\n" +
-			"replaced its own cluster. If the other cluster is permanently lost, run this command on each\n" +
+			"replaced its own cluster. If the other cluster is permanently lost, run this command on one\n" +
 			"waiting member. If the other cluster still runs, run limpet member rejoin on that cluster's\n" +
-			"members instead. Otherwise you get a split brain.",
+			"members instead. Otherwise you get a split brain.\n\n" +
+			"On each member of a rehearsal, this command turns the rehearsal into the real cluster.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},

@@ -331,10 +331,17 @@ func (b *bootstrapper) joinCluster(ctx context.Context, settled []*Description) 
 	return nil, nil
 }
 
-// waitsForClosedPort reports whether one of the others serves k3s, while this member has an open client port.
+// waitsForClosedPort reports whether one of the others serves k3s, while this member has an open client port. A
+// member that has had the cluster's data does not wait, since it exposes nothing new.
 func (b *bootstrapper) waitsForClosedPort(others []*Description) bool {
 	open := b.self.cfg.OpenClientURLs
-	if len(open) == 0 || !slices.ContainsFunc(others, func(d *Description) bool { return d.NeedsClosedPort }) {
+	id := b.self.Identity()
+	former := cmp.Or(uint64(id.Site.Left), id.FormerCluster)
+	objects := func(d *Description) bool {
+		hadData := former != 0 && d.isOrFollows(former)
+		return d.NeedsClosedPort && !hadData
+	}
+	if len(open) == 0 || !slices.ContainsFunc(others, objects) {
 		return false
 	}
 	b.self.setWaiting(finding.WaitsForClosedPort + ": the cluster serves k3s, and every user could read its " +

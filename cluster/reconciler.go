@@ -103,9 +103,11 @@ func (r *reconciler) stopIfRecovered(n *raftfsm.Node) {
 	switch {
 	case n.Leader() != 0:
 		r.leaderLastSeen = time.Now()
-	case r.self.Identity().Site.Outlived != 0: // SiteCheck decides
-	case recoveredAs != "" && time.Since(r.leaderLastSeen) > recoveredTimeout:
+	case recoveredAs == "", time.Since(r.leaderLastSeen) <= recoveredTimeout:
+	case !r.self.hasSite():
 		r.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrRecovered, recoveredAs))
+	case r.self.Identity().Site.Outlived == 0: // gossip may have led to a copy; the next start asks the known addresses
+		r.self.cfg.OnBroken(fmt.Errorf("%w (%s)", ErrSuperseded, recoveredAs))
 	}
 }
 

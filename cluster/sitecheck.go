@@ -41,6 +41,7 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 	}
 	if s.self.isRehearsal() { // members that join it are a rehearsal, too
 		return s.self.changeIdentity(func(id *Identity) error {
+			id.Site.IsGuessed = id.Site.IsGuessed || !id.Site.IsTrial
 			id.Site.IsTrial = true
 			return nil
 		})
@@ -87,23 +88,31 @@ func (s *SiteCheck) act(sight *site.Sight, verdict site.Verdict, rival *site.Clu
 		id.Site.Record(sight, verdict, rival, s.self.cfg.ClusterName)
 		return nil
 	})
+	sight.Others = slices.DeleteFunc(sight.Others, s.isNeighbour)
 	s.sight.Store(sight)
-	if verdict == site.Yield {
-		const text = "for an operator: cluster %s has replaced this member's cluster. To set this member's data " +
-			"aside and join, run %s%s. limpet doctor shows the other choice"
-		s.self.setWaiting(fmt.Sprintf(text, rival.ID, rival.RejoinCommand(), s.self.cfg.Site.CommandFlag))
+	switch verdict {
+	case site.Pause:
+		s.self.setWaiting("to see whether the cluster on " + rival.Names() + " elects a leader")
+	case site.Yield:
+		s.self.setWaiting(fmt.Sprintf("for an operator: %s. limpet doctor%s shows the choices",
+			s.newest().Own.YieldText(), s.self.cfg.Site.CommandFlag))
 	}
 	return err
 }
 
-// Keep lets a member that has yielded serve its own data, also while the other cluster runs.
+// Keep lets a member that has yielded serve its own data, also while the other cluster runs. It turns a rehearsal into
+// a real cluster.
 func (s *SiteCheck) Keep() error {
 	defer s.self.Wake()
 	return s.self.changeIdentity(func(id *Identity) error {
-		if id.Site.YieldsTo == 0 {
+		switch {
+		case id.Site.YieldsTo != 0:
+			id.Site.Overrule(id.Site.YieldsTo)
+		case id.Site.IsTrial:
+			id.Site.IsNew, id.Site.IsTrial, id.Site.IsGuessed = false, false, false
+		default:
 			return errors.New("this member is not blocked by another cluster")
 		}
-		id.Site.Overrule(id.Site.YieldsTo)
 		return nil
 	})
 }
@@ -115,7 +124,8 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 		return
 	}
 	n, lastLook, calls := s.self.node.Load(), time.Now(), s.self.strangerCalls.Load()
-	var neighbours []uint64 // the instances of the processes that have another cluster name
+	var neighbours []uint64 // the instances of the processes that belong to another site
+	wasSole := s.self.isSole()
 	for hadLeader := true; wait.Sleep(ctx.Done(), wait.UntilTick(discoveryInterval)); hadLeader = n.Leader() != 0 {
 		last := s.newest()
 		isQuiet := len(last.Others) == 0 && n.Leader() != 0 && s.self.strangerCalls.Load() == calls
@@ -123,6 +133,9 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 			continue
 		}
 		lastLook, calls = time.Now(), s.self.strangerCalls.Load()
+		if isSole := s.self.isSole(); isSole != wasSole {
+			neighbours, wasSole = nil, isSole
+		}
 		alive := s.self.gossipPeers(discovery.Alive)
 		skip := slices.DeleteFunc(alive, func(p discovery.Peer) bool {
 			isOwn := site.ID(p.Cluster) == last.Own.ID && n.Leader() != 0 && n.Membership().Member(p.ID) != nil
@@ -131,12 +144,12 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 		seen := s.describe(ctx, ctx, skip)
 		neighbours = s.neighboursAmong(skip, seen)
 		sight := s.sightOf(seen)
-		s.report(&sight, last)
 		verdict, rival := sight.Decide()
-		if verdict != site.Yield || hadLeader || sight.Own.FollowsByItself(&rival) { // see stopIfRecovered
+		if verdict != site.Yield || hadLeader {
 			verdict = site.Proceed
 		}
 		_ = s.act(&sight, verdict, &rival) // if the identity cannot be written, the next look tries again
+		s.report(s.newest(), last)
 		if verdict == site.Yield {
 			s.self.cfg.OnBroken(fmt.Errorf("%w (cluster %s, on %s)", ErrSuperseded, rival.ID, rival.Names()))
 			return
@@ -144,8 +157,8 @@ func (s *SiteCheck) Watch(ctx context.Context) {
 	}
 }
 
-// neighboursAmong returns the instances of the processes outside this cluster that were skipped, or that have answered
-// with another cluster name. A process keeps its name, so it is asked only once.
+// neighboursAmong returns the instances of the processes outside this cluster that were skipped, or that belong to
+// another site. Such a process is asked only once. If its cluster grows, the new member is asked.
 func (s *SiteCheck) neighboursAmong(skipped []discovery.Peer, seen descriptions) (instances []uint64) {
 	for _, p := range skipped {
 		if p.Cluster != s.self.Identity().Cluster {
@@ -153,7 +166,8 @@ func (s *SiteCheck) neighboursAmong(skipped []discovery.Peer, seen descriptions)
 		}
 	}
 	for _, d := range seen.all() {
-		if d.ClusterName != s.self.cfg.ClusterName && d.Cluster != s.self.Identity().Cluster {
+		isOtherSite := d.ClusterName != s.self.cfg.ClusterName || s.isNeighbour(clusterOf(d))
+		if isOtherSite && d.Cluster != s.self.Identity().Cluster {
 			instances = append(instances, d.Instance)
 		}
 	}

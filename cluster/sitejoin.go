@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"limpet/internal/localnet"
 	"limpet/internal/site"
@@ -13,19 +12,28 @@ import (
 // joinSite is the attempt of an empty member that is not told to join. It joins the cluster of its site if there is
 // one. Otherwise it begins a cluster alone, unless this machine has been one of several.
 func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
-	self, note := b.self.Identity(), *b.self.note.Load()
+	self, note := b.self.Identity(), b.self.bindingNote()
 	seen := b.self.withOwnName(b.site.describeAll(ctx))
-	found := b.joinable(&seen)
-	goesFirst := func(d *Description) bool {
-		hasBegun := d.Cluster != 0 && self.Cluster == 0
-		return d.Site.WouldFound && (hasBegun || d.ID < self.Member)
+	var found, neighbours []*Description
+	for _, d := range b.joinable(&seen) {
+		if c := clusterOf(d); c.IsStandalone && !c.Continues(note.Cluster) {
+			neighbours = append(neighbours, d)
+		} else {
+			found = append(found, d)
+		}
 	}
+	first := slices.IndexFunc(seen.empty, func(d *Description) bool {
+		hasBegun := d.Cluster != 0 && self.Cluster == 0
+		goesFirst := hasBegun || d.ID < self.Member
+		return d.Site.WouldFound && d.ClusterName != "" && goesFirst
+	})
 	switch {
 	case ctx.Err() != nil:
 	case len(found) > 0:
-		if note.Boards == 0 { // the cluster may be switched off before this member has joined it
-			peers := note.Peers.With(found[0].Name, found[0].route.Address)
-			b.self.saveNote(site.Note{Cluster: site.ID(found[0].Cluster), Peers: peers, Boards: 2})
+		if d := found[0]; note.Boards == 0 && len(d.Members) > 0 { // it may be switched off before this member is in
+			note = site.Note{Cluster: site.ID(d.Cluster), Peers: note.Peers.With(d.Name, d.route.Address), Boards: 2}
+			note.AddToken(b.self.cfg.Tokens.Fingerprints()[0])
+			b.self.saveNote(note)
 		}
 		return b.joinCluster(ctx, found)
 	case b.self.wasOneOfMore() && b.formation.withoutMissing.Swap(false):
@@ -33,12 +41,14 @@ func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 		b.self.Wake()
 	case b.self.wasOneOfMore():
 		text := fmt.Sprintf("for %s: this member's data directory is empty, "+
-			"but this machine has been in cluster %s with them",
-			strings.Join(note.Peers.Names(), " or "), note.Cluster)
+			"but this machine has been in cluster %s with them", b.self.noteText(), note.Cluster)
 		b.self.setWaitingState(text+b.gossip.failureText(seen), true, false)
-	case slices.ContainsFunc(seen.empty, goesFirst):
-		b.self.setWaiting("for the cluster to form")
+	case first >= 0:
+		b.self.setWaiting("for " + seen.empty[first].Name + " to start the cluster")
 	default:
+		if report := b.self.cfg.Site.OnNeighbour; report != nil && len(neighbours) > 0 {
+			report(neighbours[0].Name, localnet.HostOf(neighbours[0].route.Address))
+		}
 		return b.formation.createCluster([]uint64{self.Member})
 	}
 	return nil, nil
@@ -63,8 +73,9 @@ func (b *bootstrapper) joinable(seen *descriptions) []*Description {
 	return slices.DeleteFunc(settled, func(d *Description) bool {
 		isForeign := d.Site.IsRehearsal && site.ID(d.Cluster) != b.self.note.Load().Cluster
 		if isForeign {
-			const reason = "it is a rehearsal of a restore, and accepts only members that name it in --join"
-			seen.failures = append(seen.failures, addressFailure{d.route.Address, reason})
+			const reason = "it is a rehearsal of a restore, and accepts only members that name it in --join. " +
+				"If it is your real cluster, run limpet member keep there"
+			seen.failures = append(seen.failures, addressFailure{d.Name + " at " + d.route.Address, reason})
 		}
 		return isForeign
 	})

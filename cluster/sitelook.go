@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -116,9 +115,9 @@ func (s *SiteCheck) sightOf(seen descriptions) site.Sight {
 	if sight.Own.YieldedAs != own.ClusterName { // it belongs to another site now
 		sight.Gone = append(sight.Gone, sight.Own.YieldsTo)
 	}
-	note := s.self.note.Load()
+	note := s.self.bindingNote()
 	if s.awaitsTurn.Load() && s.self.isSole() && note.Cluster == sight.Own.ID && note.Index > own.Index {
-		sight.Own.YieldsTo = sight.Own.ID // its data is from before the cluster grew
+		sight.Own.YieldsTo, sight.Own.YieldedFor = sight.Own.ID, s.self.noteText() // the cluster has grown since
 	}
 	for _, d := range slices.Concat(seen.all(), seen.twins) {
 		switch {
@@ -126,12 +125,11 @@ func (s *SiteCheck) sightOf(seen descriptions) site.Sight {
 			sight.Gone = append(sight.Gone, d.Site.Left)
 		case !d.Settled(), d.ID == s.self.cfg.Site.Itself:
 		case !s.isApart(own, d):
-			sight.Own.Members = sight.Own.Members.With(d.Name, d.route.Address)
-			sight.Own.HasLeader = sight.Own.HasLeader || d.Leader != 0
+			sight.AddOwn(clusterOf(d), d.Name, d.route.Address)
 		case d.ClusterName != own.ClusterName || d.Site.IsRehearsal:
 			sight.Gone = append(sight.Gone, site.ID(d.Cluster))
 		default:
-			sight.Others = addMember(sight.Others, d, own)
+			sight.Others = s.addMember(sight.Others, d, own)
 		}
 	}
 	for _, f := range seen.failures {
@@ -142,15 +140,25 @@ func (s *SiteCheck) sightOf(seen descriptions) site.Sight {
 	return sight
 }
 
+// isSole reports whether the member is known to be the only one of its cluster.
+func (d *Description) isSole() bool { return d.Site.IsSole || len(d.Members) == 1 }
+
+// isNeighbour reports whether another cluster only shares the token. Settings that ask for more members tie this
+// member to the other cluster, too.
+func (s *SiteCheck) isNeighbour(other site.Cluster) bool {
+	own := clusterOf(s.self.Description())
+	return s.self.founders() == 1 && own.IsNeighbour(other)
+}
+
 func clusterOf(d *Description) site.Cluster {
 	return site.Cluster{
 		ID: site.ID(d.Cluster), State: d.Site.State, HasLeader: d.Leader != 0, IsRehearsal: d.Site.IsRehearsal,
-		Recovered: site.ID(d.Recovered), Revision: d.Site.Revision, Rank: d.Instance,
+		Recovered: site.ID(d.Recovered), Revision: d.Site.Revision, IsStandalone: d.isSole() && d.ClusterName == "",
 	}
 }
 
 // addMember adds d to its cluster among all, and keeps them in the order of their IDs.
-func addMember(all []site.Cluster, d, own *Description) []site.Cluster {
+func (s *SiteCheck) addMember(all []site.Cluster, d, own *Description) []site.Cluster {
 	member := clusterOf(d)
 	i, isKnown := slices.BinarySearchFunc(all, member, site.CompareIDs)
 	if !isKnown {
@@ -160,9 +168,12 @@ func addMember(all []site.Cluster, d, own *Description) []site.Cluster {
 	if member.YieldsTo == 0 && (c.YieldsTo != 0 || c.IsNew || c.FirstRevision == 0) {
 		c.State = member.State
 	}
-	if d.Cluster == own.Cluster && d.ID != own.ID {
-		c.Rank = math.MaxUint64 // it has joined after this member's data was copied
+	if d.Cluster == own.Cluster {
+		isGrownTwin := len(d.Members) > 1 && d.Index > own.Index
+		c.HasGrown = c.HasGrown || d.ID != own.ID || isGrownTwin
 	}
+	c.IsInPlace = c.IsInPlace || slices.Contains(s.self.cfg.Roster.Addresses(own.ID), d.route.Address)
+	c.IsStandalone = c.IsStandalone && member.IsStandalone
 	c.Members, c.HasLeader = c.Members.With(d.Name, d.route.Address), c.HasLeader || member.HasLeader
 	c.Recovered, c.Revision = max(c.Recovered, member.Recovered), max(c.Revision, member.Revision)
 	return all

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strings"
 
 	"limpet/internal/site"
 	"limpet/raftfsm"
@@ -46,6 +47,7 @@ func (l *localMember) founders() int {
 func (l *localMember) siteMember(d *Description) site.Member {
 	id := l.Identity()
 	m := site.Member{State: id.Site, IsRehearsal: l.isRehearsal(), Joins: site.ID(id.FormerCluster)}
+	m.IsSole = l.isSole()
 	isEmpty := !d.Settled() && !id.Rejoin
 	m.WouldFound = isEmpty && l.founders() == 1 && !l.wasOneOfMore()
 	if l.cfg.Site.Revision != nil {
@@ -56,7 +58,20 @@ func (l *localMember) siteMember(d *Description) site.Member {
 
 // wasOneOfMore reports whether this machine has been in a larger cluster than its settings would begin.
 func (l *localMember) wasOneOfMore() bool {
-	return l.hasSite() && l.founders() > 0 && l.note.Load().Boards > l.founders()
+	return l.founders() > 0 && l.bindingNote().Boards > l.founders()
+}
+
+// bindingNote returns the note if it may hold this member back, and otherwise the zero Note.
+func (l *localMember) bindingNote() site.Note {
+	if n := l.note.Load(); l.hasSite() && n.Binds(&l.cfg.Site, l.cfg.Tokens.Fingerprints()[0]) {
+		return *n
+	}
+	return site.Note{}
+}
+
+// noteText names the members in the note, and its file.
+func (l *localMember) noteText() string {
+	return strings.Join(l.note.Load().Peers.Names(), " or ") + " (listed in " + l.cfg.Site.NoteFile + ")"
 }
 
 // formerAddresses returns the peer addresses of the clusters that this member comes from.
@@ -72,6 +87,10 @@ func (l *localMember) updateNote(node *raftfsm.Node) {
 	}
 	old := *l.note.Load()
 	n := site.Note{Cluster: site.ID(ms.Cluster), Boards: 1, Index: old.Index}
+	if old.Cluster == n.Cluster {
+		n.Tokens = old.Tokens
+	}
+	n.AddToken(l.cfg.Tokens.Fingerprints()[0])
 	for _, m := range ms.Boards() {
 		if m.ID != ms.Self.ID && inRaft(node, m.ID) {
 			n.Peers, n.Boards = n.Peers.With(m.Name, addressOf(m.PeerURLs)), n.Boards+1

@@ -343,6 +343,12 @@ type Restored = offline.Restored
 //	    FromRevision int64 `json:"from_revision,omitempty"`
 //	    Peers        Peers `json:"peers,omitempty"`    // the members of From
 //	    IsTrial      bool  `json:"is_trial,omitempty"` // it is a rehearsal, until it gets a backup
+//	    // IsGuessed means that limpet has inferred IsTrial, and the operator has not declared it.
+//	    IsGuessed bool `json:"is_guessed,omitempty"`
+//	    // Source is the cluster of the restored data, if the machine was in another one. From is then that other one.
+//	    Source ID  `json:"source,omitempty"`
+//	    // Earlier has the IDs of further clusters that this one is known to replace, separated by spaces.
+//	    Earlier string `json:"earlier,omitempty"`
 //	    // Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
 //	    Overruled string `json:"overruled,omitempty"`
 //	}

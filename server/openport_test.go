@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"limpet/internal/finding"
+	"limpet/internal/site"
 	"limpet/testtime"
 )
 
@@ -40,6 +41,15 @@ func testOpenPortInK3sCluster(t *testing.T) {
 		members[i] = start(t, *c)
 	}
 	wantOpen("m2", "m3")
+
+	// A member that has had the data may replace it.
+	own := site.Cluster{ID: site.ID(members[2].local.Identity().Cluster)}
+	members[2].stop()
+	if err := Rejoin(t.Context(), cfgs[2], false, own); err != nil {
+		t.Fatal(err)
+	}
+	members[2] = start(t, cfgs[2])
+	members[2].put("healed", "yes")
 
 	members[2].stop()
 	cfgs[2].DataDir = newConfig(t).DataDir

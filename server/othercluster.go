@@ -3,10 +3,12 @@ package server
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
+	"limpet/peer"
 	"limpet/server/datadir"
 )
 
@@ -46,4 +48,32 @@ func (r *replica) onOtherCluster(other *cluster.Description) {
 	r.log.Raise(finding.OwnCluster, text, "cluster", datadir.FormatID(r.clusterID()),
 		"other", datadir.FormatID(other.Cluster))
 	r.log.EndWhen(finding.OwnCluster, func() bool { return len(r.node.Membership().Members) > 1 })
+}
+
+// onNeighbour tells the operator how to join the standalone member beside which this one starts its own cluster.
+func (p *peering) onNeighbour(name, host string) {
+	how := "restart this member with --join " + host
+	if p.cfg.Service.Name != "" {
+		how = "run: sudo " + settings.SetCommand(p.cfg.Service) + " --restart --join " + host
+	}
+	p.log.Raise(finding.Neighbour, "this member has started its own cluster, although "+name+" has the same token. "+
+		"To join "+name+" instead, write no data here, and "+how)
+	p.log.EndWhen(finding.Neighbour, func() bool { return p.revision() > 1 })
+}
+
+// mistakeMemory is how long a call of onMistakenMember counts. A leader repeats its calls more often.
+const mistakeMemory = 30 * time.Second
+
+// onMistakenMember reports a split brain among members that trust each other's certificates. Members with a token find
+// each other's clusters themselves.
+func (p *peering) onMistakenMember(other peer.Hello) {
+	if p.tokens != nil || p.cfg.PeerTLS.TrustedCA == "" {
+		return
+	}
+	kind := finding.SplitBrain.Advise("A member may have lost its data, and started a new cluster:").
+		Run("limpet help split-brain/without-a-token")
+	p.log.Keep(kind, fmt.Sprintf("split brain with cluster %x, on %q: both clusters have a member at one address",
+		other.Cluster, other.Name))
+	seen := time.Now()
+	p.log.EndWhen(kind, func() bool { return time.Since(seen) > mistakeMemory })
 }

@@ -101,7 +101,8 @@ func openPeering(
 				p.life.goUntilStop(func() { s.replica.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
 			}
 		},
-		Notices: &p.log.Notices, Logger: p.log.Logger,
+		OnMistakenMember: p.onMistakenMember,
+		Notices:          &p.log.Notices, Logger: p.log.Logger,
 	})
 	p.life.closeAt(stepDisconnect, p.port.Close)
 	p.local.SetPort(p.port)
@@ -155,6 +156,7 @@ func (p *peering) newLocal(
 	}
 	cfg.Site = c.SiteSettings()
 	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.revision
+	cfg.Site.OnNeighbour = p.onNeighbour
 	if p.tokens != nil { // else the interfaces must be nil
 		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}

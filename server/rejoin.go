@@ -36,6 +36,7 @@ func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Si
 	if err == nil {
 		sight, err = offline.Look(ctx, cfg, source.Peers)
 	}
+	sight.Source = source.From
 	return sight, false, err
 }
 

@@ -19,7 +19,8 @@ func TestAloneThenToldOfOthers(t *testing.T) {
 			m.Install(from, "").MustSucceed()
 			m.Must("etcdctl put its own")
 			text := m.Install(from, flags, tokenOption).MustSucceed()
-			join := printedCommand(t, text, "limpet member rejoin --cluster [0-9a-f]+")
+			const toLeave = "To keep the other cluster, run "
+			join := printedCommand(t, text, toLeave+"limpet member rejoin --cluster [0-9a-f]+")[len(toLeave):]
 			m.waitValue("its", "own")
 			if flags == "--discover" {
 				m.Must(join + " --yes")
@@ -34,4 +35,17 @@ func TestAloneThenToldOfOthers(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestTokenAloneDoesNotJoin types the command that install.sh prints beside a standalone member with the same token.
+func TestTokenAloneDoesNotJoin(t *testing.T) {
+	t.Parallel()
+	n, all := newMachines(t, 2)
+	from := newMirror(t, n)
+	all[0].Install(from, "", tokenOption).MustSucceed()
+	all[0].Must("etcdctl put a 1")
+	text := all[1].Install(from, "", tokenOption).MustSucceed()
+	all[1].waitMembers(1)
+	all[1].Must(printedCommand(t, text, "limpet config set --restart --join [0-9.]+"))
+	all[1].waitValue("a", "1")
 }

@@ -86,9 +86,9 @@ func TestRemediesOfASite(t *testing.T) {
 	t.Parallel()
 	n, all := newNetForK3s(t, 4)
 	a, b, c, spare := all[0], all[1], all[2], all[3]
-	install := tokenOption + " sh install.sh"
+	install := tokenOption + " sh install.sh --cluster-name home"
 
-	// Two boards begin alone, since they cannot reach each other.
+	// Two boards of a named site begin alone, since they cannot reach each other.
 	n.Partition([]*hosts.Host{a.Host}, []*hosts.Host{b.Host})
 	a.typeLine(install)
 	b.typeLine(install)
@@ -103,7 +103,8 @@ func TestRemediesOfASite(t *testing.T) {
 	b.Must("systemctl stop limpet")
 	a.Must("limpet restore /root/all.db --yes")
 	b.Must("systemctl start --no-block limpet")
-	b.typeRemedy(a.waitWarning("stray-member"))
+	a.typeRemedy(a.waitWarning("stray-member"))
+	b.endFinding("superseded", "")
 	a.waitDiagnosis("the end of stray-member", func(d diagnosis) bool { return !d.has("stray-member") })
 	a.waitMembers(2)
 

@@ -75,7 +75,8 @@ func TestOwnerErrs(t *testing.T) {
 	}
 	for _, m := range boards[1:] {
 		command := printedCommand(t, m.Run("limpet doctor").Stdout, "`limpet member rejoin[^`]*`")
-		m.Must(strings.Trim(command, "`") + " --yes")
+		checkSays(t, m.Must(strings.Trim(command, "`")+" --yes --output json | tr -d ' '"),
+			`"cluster_id":"`, `"joined":true`)
 		m.waitValue("a", "1")
 		m.Must("test -s /var/lib/limpet/old-*/limpet.db")
 	}

@@ -130,9 +130,9 @@ var (
 
 	MemberAway = declare("member-away", Members, Warning).with(LoggedByAll).follows(NoPeerAddress).
 			Advise("Check its power and its network, and run limpet doctor there.")
-	StrayMember = declare("stray-member", Members, Warning).
-			Advise("To move that data aside and join this cluster, run this on that node:")
-	Rehearsal = declare("rehearsal", Members, Note).
+	StrayMember = declare("stray-member", Members, Warning)
+	Neighbour   = declare("neighbour", Members, Note)
+	Rehearsal   = declare("rehearsal", Members, Note).
 			Advise("To use it in production, shut down the real cluster, and then enable a backup:").
 			Run("limpet backup enable PLACE")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
@@ -307,3 +307,6 @@ var (
 	AnyAuthority = UncheckedPeers.For("authority").Advise("Set --peer-trusted-ca-file.").
 			saying("A certificate from any CA in the system trust store of " + ThisMember + " is enough to join.")
 )
+
+// ChooseCluster is the command of a finding about two clusters, of which only the operator can choose one.
+const ChooseCluster = "limpet help split-brain/choose-one-cluster"

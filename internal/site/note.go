@@ -4,6 +4,8 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"limpet/internal/damage"
 	"limpet/internal/point"
@@ -17,6 +19,18 @@ type Note struct {
 	Boards  int   `json:"boards"` // number of members, without a witness
 	// Index is a raft index that the member had applied when it wrote the note.
 	Index uint64 `json:"index,omitempty"`
+	// Tokens has the fingerprints of all tokens that the cluster has had, separated by spaces. The settings may still
+	// have a token that was rotated. v0.5.0 does not write the field.
+	Tokens string `json:"tokens,omitempty"`
+}
+
+// AddToken adds a fingerprint to Tokens.
+func (n *Note) AddToken(fingerprint string) { n.Tokens = withWords(n.Tokens, fingerprint) }
+
+// Binds reports whether the note may hold back a member that has the token with this fingerprint.
+func (n *Note) Binds(s *Settings, fingerprint string) bool {
+	isSameToken := n.Tokens == "" || slices.Contains(strings.Fields(n.Tokens), fingerprint)
+	return s.IsInstalled && !s.HasNewToken && isSameToken
 }
 
 // NoteFile returns the file for the Note beside a data directory. It has a directory of its own, since the user of a

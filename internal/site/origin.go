@@ -32,19 +32,46 @@ type Origin struct {
 	FromRevision int64 `json:"from_revision,omitempty"`
 	Peers        Peers `json:"peers,omitempty"`    // the members of From
 	IsTrial      bool  `json:"is_trial,omitempty"` // it is a rehearsal, until it gets a backup
+	// IsGuessed means that limpet has inferred IsTrial, and the operator has not declared it.
+	IsGuessed bool `json:"is_guessed,omitempty"`
+	// Source is the cluster of the restored data, if the machine was in another one. From is then that other one.
+	Source ID `json:"source,omitempty"`
+	// Earlier has the IDs of further clusters that this one is known to replace, separated by spaces.
+	Earlier string `json:"earlier,omitempty"`
 	// Overruled has the IDs of the clusters to which the operator has forbidden to yield, separated by spaces.
 	Overruled string `json:"overruled,omitempty"`
 }
 
-// Overrule adds a cluster to Overruled.
-func (o *Origin) Overrule(id ID) {
-	if !o.overrules(id) {
-		o.Overruled = strings.TrimSpace(o.Overruled + " " + id.String())
+// Successor returns the origin of a cluster that replaces the cluster id, of which s is a member's state.
+func (s State) Successor(id ID) Origin {
+	next := Origin{From: id, IsTrial: s.IsTrial, IsGuessed: s.IsGuessed}
+	for _, earlier := range s.replaced() {
+		next.Earlier = withWords(next.Earlier, earlier.String())
 	}
+	return next
 }
+
+// replaced returns all clusters that this one is known to replace.
+func (o *Origin) replaced() []ID {
+	ids := []ID{o.From, o.Source}
+	for word := range strings.FieldsSeq(o.Earlier) {
+		id, _ := strconv.ParseUint(word, 16, 64) // 0 after an error
+		ids = append(ids, ID(id))
+	}
+	return slices.DeleteFunc(ids, func(id ID) bool { return id == 0 })
+}
+
+// Overrule adds a cluster to Overruled.
+func (o *Origin) Overrule(id ID) { o.Overruled = withWords(o.Overruled, id.String()) }
 
 func (o *Origin) overrules(id ID) bool {
 	return slices.Contains(strings.Fields(o.Overruled), id.String())
+}
+
+// withWords returns the sorted union of two lists whose words are separated by spaces.
+func withWords(list, more string) string {
+	words := slices.Sorted(strings.FieldsSeq(list + " " + more))
+	return strings.Join(slices.Compact(words), " ")
 }
 
 // State is what a member stores about its site.
@@ -55,7 +82,9 @@ type State struct {
 	YieldsTo ID   `json:"yields_to,omitempty"` // the cluster because of which the member serves nothing
 	// YieldedAs is the cluster name that the member had then.
 	YieldedAs string `json:"yielded_as,omitempty"`
-	// Outlived is a cluster that was recovered from this one, and beside which this one has had a leader.
+	// YieldedFor has the names of the members of YieldsTo that have answered last.
+	YieldedFor string `json:"yielded_for,omitempty"`
+	// Outlived is a successor beside which this cluster has had a leader.
 	Outlived ID `json:"outlived,omitempty"`
 	Left     ID `json:"left,omitempty"` // the cluster that the member has left, until it has joined another one
 }
@@ -64,6 +93,7 @@ type State struct {
 type Member struct {
 	State
 	IsRehearsal bool  `json:"is_rehearsal,omitempty"`
+	IsSole      bool  `json:"is_sole,omitempty"`     // v0.5.0 does not set it
 	WouldFound  bool  `json:"would_found,omitempty"` // it is empty, and begins a cluster alone unless it finds one
 	Joins       ID    `json:"joins,omitempty"`       // the cluster for which it has left State.Left
 	Revision    int64 `json:"revision,omitempty"`    // 0 until it has opened its database
@@ -80,6 +110,8 @@ type Settings struct {
 	Itself      uint64 // for a command that looks on behalf of a member: the ID of that member
 	// Revision returns that of the database, or 0 until that is open. It may be nil.
 	Revision func() int64
+	// OnNeighbour is called if the member begins a cluster beside a standalone member with its token. It may be nil.
+	OnNeighbour func(name, host string)
 }
 
 // Peers has a line "NAME=HOST:PORT" for each peer address of some members. Either side of a line may be empty.

@@ -16,8 +16,13 @@ type Cluster struct {
 	IsRehearsal bool  `json:"is_rehearsal,omitempty"`
 	Recovered   ID    `json:"recovered,omitempty"` // limpet recover has made it of this cluster
 	Revision    int64 `json:"revision,omitempty"`  // 0: unknown
-	// Rank orders the copies of one cluster.
-	Rank uint64 `json:"-"`
+
+	// IsStandalone means that it has one member, and no cluster name.
+	IsStandalone bool `json:"-"`
+	// HasGrown means that it is the own cluster, with members that were added after the own data was copied.
+	HasGrown bool `json:"-"`
+	// IsInPlace means that it has answered at the known address of a member of the own cluster.
+	IsInPlace bool `json:"-"`
 }
 
 // CompareIDs orders clusters by their IDs.
@@ -31,8 +36,17 @@ type Sight struct {
 	// Gone has the clusters that are no obstacle any more: they have another name or are rehearsals, or a member has
 	// left them to join Own.
 	Gone []ID `json:"-"`
+	// Source is the cluster of the database for whose restore the look was made.
+	Source ID `json:"-"`
 	// Untrusted has the known addresses at which a member with another token has answered.
 	Untrusted []string `json:"untrusted,omitempty"`
+}
+
+// AddOwn adds another member of the own cluster. A choice that the operator has made there applies here, too.
+func (s *Sight) AddOwn(member Cluster, name, address string) {
+	s.Own.Members = s.Own.Members.With(name, address)
+	s.Own.HasLeader = s.Own.HasLeader || member.HasLeader
+	s.Own.Overruled = withWords(s.Own.Overruled, member.Overruled)
 }
 
 // Verdict says what a member without a leader must do. A later one overrides an earlier one.
@@ -43,8 +57,6 @@ const (
 	Proceed Verdict = iota
 	// Pause means to look again for as long as an election takes. The other cluster may be about to get a leader.
 	Pause
-	// Wait means to look again until the other cluster has finished its first look.
-	Wait
 	// Yield means to serve nothing until an operator has chosen one of the two clusters.
 	Yield
 )
@@ -61,59 +73,119 @@ func (s *Sight) Decide() (verdict Verdict, rival Cluster) {
 			verdict, rival = v, other
 		}
 	}
-	isReleased := own.YieldsTo == 0 || own.overrules(own.YieldsTo) || slices.Contains(s.Gone, own.YieldsTo)
-	if verdict == Yield || isReleased {
+	if verdict == Yield || !s.stillYields() {
 		return verdict, rival
 	}
 	return Yield, Cluster{ID: own.YieldsTo}
 }
 
-// Record stores in s the result of a look and of Decide. The member must not be a rehearsal.
-func (s *State) Record(sight *Sight, verdict Verdict, rival *Cluster, clusterName string) {
-	s.YieldsTo, s.YieldedAs = 0, ""
-	switch verdict {
-	case Proceed:
-		s.IsNew, s.IsTrial = false, false
-	case Yield:
-		s.YieldsTo, s.YieldedAs = rival.ID, clusterName
+// stillYields reports whether a stored yield is still valid. v0.5.0 also yielded to ancestors, clones and neighbours.
+func (s *Sight) stillYields() bool {
+	own, id := &s.Own, s.Own.YieldsTo
+	if id == 0 || own.overrules(id) || slices.Contains(s.Gone, id) {
+		return false
 	}
-	for _, other := range sight.Others {
-		if sight.Own.HasLeader && other.Recovered == sight.Own.ID {
-			s.Outlived = other.ID
-		}
+	if i := slices.IndexFunc(s.Others, func(c Cluster) bool { return c.ID == id }); i >= 0 {
+		return own.defersTo(&s.Others[i])
 	}
+	return own.IsNew || !own.replaces(id)
 }
 
-// FollowsByItself reports whether the members of c join other without an operator. They do if other was recovered from
-// c, unless c has gone on since.
-func (c *Cluster) FollowsByItself(other *Cluster) bool {
-	return other.Recovered == c.ID && c.Outlived != other.ID && !c.IsNew
+// Record stores in s the result of a look and of Decide. The member must not be a rehearsal.
+func (s *State) Record(sight *Sight, verdict Verdict, rival *Cluster, clusterName string) {
+	own := &sight.Own
+	for _, other := range sight.Others {
+		if own.HasLeader && other.replaces(own.ID) {
+			s.Outlived = other.ID
+		}
+		if verdict == Proceed && own.IsNew && own.comesFrom(&other) { // so that it yields from now on
+			s.Earlier = withWords(s.Earlier, other.ID.String())
+		}
+	}
+	s.Overruled = withWords(s.Overruled, own.Overruled)
+	if verdict == Yield {
+		s.YieldsTo, s.YieldedAs, s.YieldedFor = rival.ID, clusterName, cmp.Or(rival.Names(), own.YieldedFor)
+		return
+	}
+	s.YieldsTo, s.YieldedAs, s.YieldedFor = 0, "", ""
+	if verdict == Proceed {
+		s.IsNew, s.IsTrial, s.IsGuessed = false, false, false
+	}
 }
 
 func (c *Cluster) decide(other *Cluster) Verdict {
-	// A cluster that began empty claims nothing: it must not keep the one with the data from starting.
-	isRelated := c.IsNew || other.FirstRevision != 0 || other.ID == c.From || other.ID == c.ID
 	switch {
-	case !isRelated, other.YieldsTo != 0, c.overrules(other.ID), other.IsNew && !c.IsNew:
+	case !c.defersTo(other), other.YieldsTo != 0, c.overrules(other.ID):
 		return Proceed
-	case other.HasLeader:
+	case !c.IsNew && other.IsNew: // the other one will find this cluster, and yield
+		return Proceed
+	case !c.IsNew, other.HasLeader, other.IsNew && other.follows(c):
 		return Yield
-	case c.IsNew && !other.IsNew, c.follows(other):
-		return Pause
-	case other.IsNew:
-		return Wait
 	}
-	return Yield
+	return Pause
 }
 
-// follows reports whether c was begun after other. A restore begins above all revisions that it knows of, unless the
-// operator sets the revision.
+// defersTo reports whether the history of the two clusters lets c yield to other.
+func (c *Cluster) defersTo(other *Cluster) bool {
+	if other.ID == c.ID {
+		return other.HasGrown
+	}
+	if c.IsNew && c.comesFrom(other) {
+		return true
+	}
+	return other.replaces(c.ID) && !c.replaces(other.ID)
+}
+
+// comesFrom reports whether c was made of other, or of a cluster that other replaces.
+func (c *Cluster) comesFrom(other *Cluster) bool {
+	return other.Continues(c.From) || other.Continues(c.Source)
+}
+
+// Continues reports whether c is the cluster id, or is known to replace it.
+func (c *Cluster) Continues(id ID) bool {
+	isSame := id != 0 && c.ID == id
+	return isSame || c.replaces(id)
+}
+
+// replaces also uses Recovered, since a release up to v0.4.0 has no Origin.
+func (c *Cluster) replaces(id ID) bool {
+	return id != 0 && slices.Contains(append(c.replaced(), c.Recovered), id)
+}
+
+// follows orders two new clusters. A restore begins above all revisions that it knows of, unless the operator sets
+// the revision.
 func (c *Cluster) follows(other *Cluster) bool {
 	if c.From == other.ID || other.From == c.ID {
 		return c.From == other.ID
 	}
-	order := cmp.Or(cmp.Compare(c.FirstRevision, other.FirstRevision), cmp.Compare(c.ID, other.ID))
-	return cmp.Or(order, cmp.Compare(c.Rank, other.Rank)) > 0
+	return cmp.Or(cmp.Compare(c.FirstRevision, other.FirstRevision), cmp.Compare(c.ID, other.ID)) > 0
+}
+
+// IsNeighbour reports whether c and other have nothing in common but their token.
+func (c *Cluster) IsNeighbour(other Cluster) bool {
+	isRelated := slices.ContainsFunc(append(c.replaced(), c.ID, c.Recovered), other.Continues)
+	return c.IsStandalone && other.IsStandalone && !isRelated
+}
+
+// wasReplacedInPlace reports whether the operator has made other on a machine of c, and c has not served beside it.
+func (c *Cluster) wasReplacedInPlace(other *Cluster) bool {
+	return other.IsInPlace && other.replaces(c.ID) && c.Outlived != other.ID && !c.HasLeader
+}
+
+// FollowsByItself reports whether the members of c set their data aside and join other without an operator.
+func (c *Cluster) FollowsByItself(other *Cluster) bool {
+	return other.Recovered == c.ID && !c.IsNew && c.wasReplacedInPlace(other)
+}
+
+// IsDispensable reports whether advice may discard c in favour of other. Revisions do not tell which side has the
+// newer writes, so c must have no writes of its own, or the operator must have replaced it.
+func (c *Cluster) IsDispensable(other *Cluster) bool {
+	isUnwritten := c.HasLeader && c.Revision != 0 && c.WritesSince(other) == 0
+	hasOwnData := c.FirstRevision != 0 && other.From != c.ID
+	if isUnwritten && !hasOwnData {
+		return true
+	}
+	return c.IsNew || c.wasReplacedInPlace(other)
 }
 
 // WritesSince returns the number of revisions that c has made since it parted from other. If they have no known common

@@ -14,6 +14,7 @@ var (
 	empty    = Cluster{ID: 8}
 	restored = Cluster{ID: 2, State: State{Origin: Origin{From: 9, FirstRevision: 100}}}
 	again    = Cluster{ID: 1, State: State{Origin: Origin{From: 9, FirstRevision: 200}}}
+	later    = Cluster{ID: 3, State: State{Origin: restored.Successor(2)}}
 )
 
 func with(c Cluster, changes ...func(*Cluster)) Cluster {
@@ -25,6 +26,7 @@ func with(c Cluster, changes ...func(*Cluster)) Cluster {
 
 func leader(c *Cluster)    { c.HasLeader = true }
 func isNew(c *Cluster)     { c.IsNew = true }
+func hasGrown(c *Cluster)  { c.HasGrown = true }
 func rehearsal(c *Cluster) { c.IsRehearsal = true }
 
 func yieldsTo(id ID) func(*Cluster)  { return func(c *Cluster) { c.YieldsTo = id } }
@@ -43,20 +45,30 @@ func TestDecide(t *testing.T) {
 		"restore was refused":         {own: old, other: with(restored, yieldsTo(9)), want: Proceed},
 		"empty cluster serves":        {own: restored, other: with(empty, leader), want: Proceed},
 		"old cluster serves":          {own: with(restored, isNew), other: with(old, leader), want: Yield},
-		"old cluster has gone on":     {own: restored, other: with(old, leader), want: Yield},
+		"old cluster has gone on":     {own: restored, other: with(old, leader), want: Proceed},
 		"old cluster may elect":       {own: with(restored, isNew), other: old, want: Pause},
 		"forced":                      {own: with(restored, isNew, overrules(9)), other: with(old, leader)},
-		"forced against another":      {own: with(restored, overrules(9)), other: again, want: Yield},
+		"forced against another":      {own: with(again, isNew, overrules(9)), other: restored, want: Pause},
 		"rehearsal":                   {own: with(restored, isNew, rehearsal), other: with(old, leader)},
-		"earlier restore serves":      {own: again, other: with(restored, leader), want: Yield},
-		"earlier restore starts":      {own: again, other: restored, want: Pause},
-		"restored on two boards":      {own: with(restored, isNew), other: with(again, isNew), want: Wait},
+		"earlier restore serves":      {own: with(again, isNew), other: with(restored, leader), want: Yield},
+		"earlier restore starts":      {own: with(again, isNew), other: restored, want: Pause},
+		"restored on two boards":      {own: with(restored, isNew), other: with(again, isNew), want: Yield},
 		"successor is off":            {own: with(old, yieldsTo(2)), other: empty, want: Yield},
 		"successor has left":          {own: with(old, yieldsTo(2)), other: empty, gone: []ID{2}, want: Proceed},
 		"a part of it has left":       {own: with(old, yieldsTo(2)), other: restored, gone: []ID{2}, want: Yield},
 		"kept":                        {own: with(old, yieldsTo(2), overrules(2)), other: restored, want: Proceed},
 		"own cluster has gone on":     {own: with(old, yieldsTo(2), leader), other: restored, want: Proceed},
-		"copy of a member that leads": {own: old, other: with(old, leader), want: Yield},
+		"copy of a member that leads": {own: old, other: with(old, leader), want: Proceed},
+		"own cluster has grown":       {own: old, other: with(old, hasGrown), want: Yield},
+		"sibling serves":              {own: restored, other: with(again, leader), want: Proceed},
+		"neighbour was restored":      {own: empty, other: with(restored, leader), want: Proceed},
+		"restored beside a neighbour": {own: with(restored, isNew), other: with(empty, leader), want: Proceed},
+		"second successor":            {own: old, other: later, want: Yield},
+		"restored beside an ancestor": {own: with(later, isNew), other: with(old, leader), want: Proceed},
+		"source was seen alive":       {own: with(restored, isNew, yieldsTo(9)), other: empty, want: Yield},
+		"v0.5.0 yielded to ancestor":  {own: with(restored, yieldsTo(9)), other: empty, want: Proceed},
+		"v0.5.0 yielded to clone":     {own: with(old, yieldsTo(9)), other: with(old, leader), want: Proceed},
+		"v0.5.0 yielded to neighbour": {own: with(empty, yieldsTo(2)), other: restored, want: Proceed},
 	} {
 		sight := Sight{Own: c.own, Others: []Cluster{c.other}, Gone: c.gone}
 		if got, _ := sight.Decide(); got != c.want {
@@ -69,7 +81,7 @@ func TestDecide(t *testing.T) {
 func TestOneOfTwoGoesOn(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	anyCluster := func(id ID) Cluster {
-		c := Cluster{ID: id, Rank: random.Uint64()}
+		c := Cluster{ID: id}
 		if random.IntN(3) > 0 {
 			c.FirstRevision, c.IsNew = 1+random.Int64N(3), random.IntN(2) == 0
 			c.From = ID(random.Uint64N(uint64(id))) // a cluster comes from an earlier one
@@ -81,7 +93,7 @@ func TestOneOfTwoGoesOn(t *testing.T) {
 		if a.ID == b.ID {
 			b.Origin = a.Origin
 		}
-		if a.decide(&b) >= Wait && b.decide(&a) >= Wait {
+		if a.decide(&b) == Yield && b.decide(&a) == Yield {
 			t.Fatalf("these wait for each other:\n%+v\n%+v", a, b)
 		}
 	}
@@ -117,5 +129,18 @@ func TestNote(t *testing.T) {
 		if left, _ := os.ReadDir(parent); err != nil || len(left) > 0 {
 			t.Errorf("the zero note has left %v, %v", left, err)
 		}
+	}
+}
+
+func TestNoteBinds(t *testing.T) {
+	var released, rotated Note
+	rotated.AddToken("old")
+	rotated.AddToken("new")
+	service, reinstalled := &Settings{IsInstalled: true}, &Settings{IsInstalled: true, HasNewToken: true}
+	if !rotated.Binds(service, "old") || !rotated.Binds(service, "new") || !released.Binds(service, "any") {
+		t.Error("a note does not hold back its service")
+	}
+	if rotated.Binds(service, "other") || rotated.Binds(&Settings{}, "new") || released.Binds(reinstalled, "any") {
+		t.Error("a note holds back another token, or a member that was started by hand")
 	}
 }

@@ -33,3 +33,16 @@ func (c *Cluster) writesText(other *Cluster) string {
 	}
 	return text
 }
+
+// YieldText says why the member serves nothing. It names the other cluster's machines, or else the file that has the
+// reason.
+func (c *Cluster) YieldText() string {
+	other := fmt.Sprintf("cluster %s, on %s,", c.YieldsTo, c.YieldedFor)
+	if c.YieldedFor == "" {
+		other = fmt.Sprintf("according to limpet.json, cluster %s", c.YieldsTo)
+	}
+	if c.IsNew {
+		return other + " was running after this member's data was copied"
+	}
+	return other + " has replaced this member's cluster"
+}

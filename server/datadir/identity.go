@@ -202,7 +202,7 @@ func writeIdentity(path string, id Identity) error {
 func (d *Dir) SetOldDataAside() (folder string, err error) {
 	old, id := d.Identity(), newIdentity()
 	id.ObeysChosen, id.Rejoin, id.OldRaftDir = old.ObeysChosen, true, old.OldRaftDir
-	id.OldData = oldDataFolder(old)
+	id.OldData, id.Site.Left = oldDataFolder(old), site.ID(old.Cluster())
 	return d.File(id.OldData), d.Save(id)
 }
 

@@ -61,6 +61,9 @@ func (c installation) hasFailedToJoin(r *cluster.Report) bool {
 }
 
 func (c installation) warnOfWaiting(r *cluster.Report) {
+	if i := slices.IndexFunc(r.Findings, finding.Neighbour.Matches); i >= 0 {
+		c.alert("%s", printer.Printable(strings.TrimSuffix(r.Findings[i].Text, ".")))
+	}
 	if c.waitsToJoin(r) && othertoken.IsIn(r.Waiting, othertoken.Nearby, othertoken.Peer) {
 		c.alert("all nodes of a cluster need the same LIMPET_TOKEN; to change it, run install.sh again")
 	}

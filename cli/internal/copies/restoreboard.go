@@ -64,7 +64,8 @@ func findBoard(c *cli.Context) (*board, error) {
 	old, _ := datadir.ReadIdentity(dir) // it may be missing or damaged
 	b.cluster = old.ClusterID
 	b.peers = cluster.OpenRoster(filepath.Join(dir, datadir.PeersFile)).Addresses(old.Member())
-	b.origin = site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial && b.cfg.Backup.Place == ""}
+	b.origin = old.Site.Successor(site.ID(old.Cluster()))
+	b.origin.IsTrial = old.Site.IsTrial && b.cfg.Backup.Place == ""
 	return b, cmp.Or(datadir.Inspect(dir), datadir.CheckNoSalvage(dir),
 		c.Set("data-dir", dir), c.Set("name", b.cfg.Name), c.Set("wal-dir", b.cfg.WALDir))
 }

@@ -25,6 +25,11 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	}
 	var running []site.Cluster
 	for _, found := range append(sight.Others, sight.Own) {
+		isOwn := found.Continues(origin.From) || found.Continues(sight.Source)
+		mayBeOwn := origin.From == 0 && !found.IsStandalone // an empty member would join it
+		if !isOwn && !mayBeOwn {
+			continue
+		}
 		origin.Peers += found.Members
 		if found.Members != "" && found.YieldsTo == 0 && !found.IsRehearsal {
 			running = append(running, found)

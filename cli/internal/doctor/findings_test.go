@@ -15,6 +15,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/archive"
+	"limpet/certs/certtest"
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
@@ -285,6 +286,38 @@ func testSecondStart(t *testing.T, network *sim.Network) {
 	cfg.ClusterName = "other"
 	await(t, membertest.Start(t, cfg), "warning [own-cluster]: On m1: this member is a cluster of its own, with data",
 		"![split-brain]")
+}
+
+// TestEmptiedFirstMemberWithoutToken has the flags of kubeadm, whose first member names only itself.
+func TestEmptiedFirstMemberWithoutToken(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		cfgs, ca := membertest.Founders(t, network, 3), certtest.NewCA(t, "peers")
+		for i := range cfgs {
+			c, pair := &cfgs[i], ca.Issue(certtest.Leaf{Names: []string{fmt.Sprint("10.0.0.", i+1)}})
+			c.PeerTLS.Cert, c.PeerTLS.Key, c.PeerTLS.TrustedCA = pair.CertFile, pair.KeyFile, ca.File
+			c.ListenPeerURLs = []string{strings.Replace(c.ListenPeerURLs[0], "http:", "https:", 1)}
+			c.AdvertisePeerURLs = c.ListenPeerURLs
+			c.InitialCluster = strings.ReplaceAll(c.InitialCluster, "http:", "https:")
+		}
+		members := membertest.StartAll(t, cfgs...)
+		members[0].Put("k", "v")
+		members[0].Stop()
+		alone := cfgs[0]
+		alone.DataDir, alone.InitialCluster = sim.TempDir(t), "m1="+alone.AdvertisePeerURLs[0]
+		members[0] = membertest.Start(t, alone)
+		time.Sleep(2 * time.Minute)
+		for _, m := range members {
+			await(t, m, "critical [split-brain]")
+		}
+
+		members[0].Stop()
+		cfgs[0].DataDir = sim.TempDir(t)
+		members[0] = membertest.Start(t, cfgs[0])
+		members[0].WantValue("k", "v")
+		for _, m := range members {
+			await(t, m, "![split-brain]")
+		}
+	})
 }
 
 func TestElectionsAreOff(t *testing.T) {

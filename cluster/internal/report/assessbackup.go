@@ -20,7 +20,7 @@ const (
 func (r *Report) assessBackup() {
 	best := r.ShippingMember()
 	switch {
-	case len(r.Members) == 0, best == nil && slices.ContainsFunc(r.Findings, finding.Rehearsal.Matches):
+	case len(r.Members) == 0, best == nil && r.isDeclaredRehearsal:
 		return
 	case best == nil && r.Backup == nil:
 		r.addNoBackup()

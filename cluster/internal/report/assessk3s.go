@@ -19,7 +19,7 @@ func MaxK3sServers(r *Report) int {
 }
 
 func (r *Report) assessK3s() {
-	if r.K3s == nil || slices.ContainsFunc(r.Findings, finding.Rehearsal.Matches) {
+	if r.K3s == nil || r.isDeclaredRehearsal {
 		return
 	}
 	count := fmt.Sprintf("k3s runs on %v.", r.K3s)

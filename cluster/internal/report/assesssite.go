@@ -13,8 +13,13 @@ import (
 func AddSite(r *Report, sight *site.Sight, flag string) {
 	own := &sight.Own
 	r.OtherClusters = sight.Others
-	if own.IsRehearsal {
+	r.isDeclaredRehearsal = own.IsRehearsal && !own.IsGuessed
+	if r.isDeclaredRehearsal {
 		r.add(finding.Rehearsal.About(r.Name, r.Name+" is a rehearsal of a restore. The real cluster ignores it."))
+	} else if own.IsRehearsal {
+		kind := finding.Rehearsal.Advise("If it is your real cluster, restart it with --backup, or run:")
+		r.add(kind.Run("limpet member keep"+flag).About(r.Name, r.Name+" counts as a rehearsal, since it was restored "+
+			"by hand, under a new name and without a backup. Other members join it only by --join."))
 	}
 	if own.YieldsTo != 0 {
 		r.addSuperseded(sight, flag)
@@ -25,35 +30,48 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 		there := fmt.Sprintf("cluster %s, on %s", other.ID, other.Names())
 		switch {
 		case other.HasLeader:
-			text := fmt.Sprintf("Split brain: this site also has %s, which accepts writes. %s", there,
-				own.Compare(other))
-			f := finding.SplitBrain.Run(other.RejoinCommand() + flag).New(strings.TrimSpace(text))
-			f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep this "+
-				"cluster, run %s on %s. To keep the other cluster, run this on each node of this cluster:",
-				own.RejoinCommand(), other.Names())
-			r.add(f)
+			f := finding.SplitBrain.New("Split brain: this site also has " + there + ", which accepts writes.")
+			r.add(withChoice(f, own, other, flag))
 		case own.HasLeader:
-			text := fmt.Sprintf("This site also has %s, which does not accept writes. %s", there, own.Compare(other))
-			r.add(finding.StrayMember.Run(own.RejoinCommand()).New(strings.TrimSpace(text)))
+			f := finding.StrayMember.New("This site also has " + there + ", which does not accept writes.")
+			r.add(withChoice(f, own, other, flag))
 		}
 	}
 }
 
 func (r *Report) addSuperseded(sight *site.Sight, flag string) {
-	own, rival := &sight.Own, &site.Cluster{ID: sight.Own.YieldsTo}
-	where := "which does not answer now"
-	if i := slices.IndexFunc(sight.Others, func(c site.Cluster) bool { return c.ID == rival.ID }); i >= 0 {
-		rival = &sight.Others[i]
-		where = "on " + rival.Names()
+	own := &sight.Own
+	f := finding.Superseded.About(r.Name, r.Name+" does not serve clients: "+own.YieldText()+".")
+	if i := slices.IndexFunc(sight.Others, func(c site.Cluster) bool { return c.ID == own.YieldsTo }); i >= 0 {
+		f = withChoice(f, own, &sight.Others[i], flag)
+		f.Remedy = "If that cluster is only a test, stop it, and run limpet member keep" + flag + " here. " + f.Remedy
+	} else {
+		f.Remedy = "That cluster does not answer. If you still use it, start it, and run limpet doctor again. " +
+			"If it is permanently gone:"
+		f.Command = "limpet member keep" + flag
 	}
-	text := fmt.Sprintf("%s does not serve clients, since its cluster was replaced by cluster %s, %s. %s",
-		r.Name, rival.ID, where, own.Compare(rival))
-	f := finding.Superseded.Run(rival.RejoinCommand()+flag).About(r.Name, strings.TrimSpace(text))
-	f.Remedy = fmt.Sprintf("If you want both clusters, give each its own --cluster-name. To keep only the data of "+
-		"%s, run %s on each node of that cluster; if those nodes are permanently lost, "+
-		"run limpet member keep%s here. To set this member's data aside and join that cluster:",
-		r.Name, own.RejoinCommand(), flag)
 	r.add(f)
+}
+
+// withChoice adds to f how the operator keeps either cluster. The command of f discards only a dispensable one.
+func withChoice(f finding.Finding, own, other *site.Cluster, flag string) finding.Finding {
+	f.Text = strings.TrimSpace(f.Text + " " + own.Compare(other))
+	stay, leave := own.RejoinCommand(), other.RejoinCommand()+flag
+	toStay := func(command string) string { return " To keep this cluster, run " + command + " on " + other.Names() }
+	toLeave := func(command string) string {
+		return " To keep the other cluster, run " + command + " on each node of this cluster"
+	}
+	switch {
+	case own.IsDispensable(other):
+		f.Remedy, f.Command = toStay(stay)+"."+toLeave("this")+":", leave
+	case other.IsDispensable(own):
+		f.Remedy, f.Command = toLeave(leave)+"."+toStay("this")+":", stay
+	default:
+		f.Remedy = toStay(stay) + "." + toLeave(leave) + ". Each side may have writes that the other lacks, so read:"
+		f.Command = finding.ChooseCluster
+	}
+	f.Remedy = "If you want both clusters, give each its own --cluster-name." + f.Remedy
+	return f
 }
 
 // isInOtherCluster reports whether a board with this name has answered with the data of another cluster.

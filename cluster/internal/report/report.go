@@ -39,6 +39,8 @@ type Report struct {
 	Others   []string        `json:"others,omitempty"` // processes of no or another cluster that gossip sees
 	// OtherClusters has the clusters with the same token and name, as last seen by the member that made the report.
 	OtherClusters []site.Cluster `json:"other_clusters,omitempty"`
+	// isDeclaredRehearsal means that the operator wants neither a backup nor k3s. AddSite sets it.
+	isDeclaredRehearsal bool
 	// Plain has the names of the members without TLS, if others have it.
 	Plain []string `json:"without_tls,omitempty"`
 	// Warnings are about the witness, about what the next loss would do, about Kubernetes without elections,

@@ -150,6 +150,8 @@ func HooksOf(c *Config) *Hooks { return &c.hooks }
 type Hooks struct {
 	Resolver *net.Resolver                            // of SRV records and hosts; nil: the system's
 	SpaceOf  func(dir string) (fileutil.Space, error) // nil: fileutil.SpaceOf
+	// IsInstalled applies the rules of package site for a service, but leaves the files beside the data directory.
+	IsInstalled bool
 }
 
 // SideTLS has the settings of TLS for one side: clients, or other members.

@@ -25,16 +25,21 @@ func (s Service) command(verb string) string {
 	return "systemctl " + verb + " " + s.Name
 }
 
+// SetCommand returns the command that changes the settings of the service, without these settings.
+func SetCommand(s Service) string {
+	if s.Name != "limpet" {
+		return "limpet config set --file " + s.ConfigFile()
+	}
+	return "limpet config set"
+}
+
 // StayAloneCommand returns a colon and the command that removes the settings about other members, or "" if no
 // command is known.
 func StayAloneCommand(c *Config) string {
 	if c.Service.Name == "" || c.InitialCluster != "" {
 		return ""
 	}
-	set := "limpet config set"
-	if c.Service.Name != "limpet" {
-		set += " --file " + c.Service.ConfigFile()
-	}
+	set := SetCommand(c.Service)
 	if c.BootstrapExpect > 1 {
 		set += " --unset bootstrap-expect"
 	}
@@ -49,7 +54,8 @@ func StayAloneCommand(c *Config) string {
 
 // SiteSettings returns what follows from the settings and the token for the rules of package site.
 func (c *Start) SiteSettings() site.Settings {
-	s := site.Settings{HasBackup: c.Backup.Place != "", IsInstalled: c.Service.Name != "", HasNewToken: c.NewToken}
+	s := site.Settings{HasBackup: c.Backup.Place != "", HasNewToken: c.NewToken}
+	s.IsInstalled = c.Service.Name != "" || HooksOf(&c.Config).IsInstalled
 	s.NoteFile, s.CommandFlag = NoteFile(&c.Config), DataDirFlag(&c.Config)
 	return s
 }

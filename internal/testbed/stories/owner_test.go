@@ -12,6 +12,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/member/settings"
+	"limpet/internal/site"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
@@ -24,6 +26,7 @@ type siteShape struct {
 	boards  int
 	expect  int // --bootstrap-expect; 0: the others have joined the first board
 	witness bool
+	isNamed bool
 	isVPN   bool // there are no broadcasts
 }
 
@@ -32,6 +35,7 @@ var (
 	founded = siteShape{name: "three, founded together", boards: 3, expect: 3}
 	pair    = siteShape{name: "two and a witness", boards: 2, expect: 2, witness: true}
 	sole    = siteShape{name: "one", boards: 1}
+	named   = siteShape{name: "one, with a cluster name", boards: 1, isNamed: true}
 
 	siteShapes = []siteShape{
 		grown, founded, pair, sole,
@@ -50,7 +54,8 @@ type ownerStory struct {
 	restores  int64
 	writes    int
 
-	clusters map[uint64]bool // the IDs of the clusters that may exist
+	firstCluster uint64
+	clusters     map[uint64]bool // the IDs of the clusters that may exist
 	// excuse says why two histories may take writes; empty if they may not. No rule can prevent these cases.
 	excuse     string
 	isCut      bool
@@ -58,7 +63,7 @@ type ownerStory struct {
 }
 
 func TestOwnerErrs(all *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+min(*seeds, ownerSeeds()); seed++ {
+	for seed := *firstSeed; seed < *firstSeed+*ownerSeeds; seed++ {
 		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
 			skipAfterFailure(t, all)
@@ -73,14 +78,6 @@ func TestOwnerErrs(all *testing.T) {
 			})
 		})
 	}
-}
-
-// ownerSeeds limits the default of -seeds, since these stories are longer than the others.
-func ownerSeeds() uint64 {
-	if *seeds == defaultSeeds() {
-		return *seeds / 10
-	}
-	return *seeds
 }
 
 // newOwnerStory returns a site that runs. Each board has an old card. The first one has another from before the site
@@ -111,8 +108,10 @@ func newOwnerStory(t *testing.T, network *sim.Network, shape siteShape, seed uin
 		s.copyCard(b)
 		s.awaitVoters()
 	}
-	s.clusters = map[uint64]bool{s.clusterOf(s.site[0]): true}
+	s.firstCluster = s.clusterOf(s.site[0])
+	s.clusters = map[uint64]bool{s.firstCluster: true}
 	s.spare = s.addOwnMember()
+	settings.HooksOf(s.spare.member).IsInstalled = false
 	for _, b := range s.boards {
 		b.allowFailure()
 	}
@@ -124,6 +123,10 @@ func shapeOf(s siteShape) shape { return shape{name: s.name, secure: true} }
 func (s *ownerStory) addOwnMember() *board {
 	b := s.addMember()
 	b.isOnLAN = !s.siteShape.isVPN
+	settings.HooksOf(b.member).IsInstalled = true
+	if s.siteShape.isNamed {
+		b.member.ClusterName = "home"
+	}
 	b.member.DataDir = filepath.Join(s.dir, b.name, "data") // the parent is the card
 	membertest.Must(s.t, os.Mkdir(filepath.Dir(b.member.DataDir), 0o700))
 	return b
@@ -252,9 +255,12 @@ func (s *ownerStory) putInNewCard(b *board) {
 	})
 }
 
-// seesOthers reports whether a board that knows no address can find one with data.
+// seesOthers reports whether a board that knows no address can find one of the site's first cluster. A later cluster
+// may be a standalone member, which no board joins unasked.
 func (s *ownerStory) seesOthers(b *board) bool {
-	runs := func(o *board) bool { return o != b && o.process != nil && !o.leaves && s.clusterOf(o) != 0 }
+	runs := func(o *board) bool {
+		return o != b && o.process != nil && !o.leaves && s.clusterOf(o) == s.firstCluster
+	}
 	return !s.siteShape.isVPN && !s.isCut && slices.ContainsFunc(s.site, runs)
 }
 
@@ -271,18 +277,23 @@ func (s *ownerStory) putInOldCard(b *board) {
 func (s *ownerStory) cloneToSpare(b *board) {
 	s.change(s.spare, "start with a copy of the card of "+b.name, func(card string) {
 		s.putIn(card, s.cards[b][len(s.cards[b])-1])
+		if len(s.site) == 1 {
+			s.excuse = "a clone of a standalone member serves"
+		}
 	})
 }
 
-// restore gives a board the data of an old card, as limpet snapshot restore does.
+// restore gives a board the data of an old card, as limpet restore does.
 func (s *ownerStory) restore(b *board) {
 	s.change(b, "restore", func(string) {
+		old, _ := datadir.ReadIdentity(b.member.DataDir)
 		membertest.Must(s.t, os.RemoveAll(b.member.DataDir))
 		s.restores++
 		images := s.cards[s.site[0]]
 		database := filepath.Join(images[len(images)-1], "data", datadir.DatabaseFile)
 		_, err := server.Restore(s.t.Context(), *b.member, server.Restoring{
 			Database: database, Bump: s.restores * server.RestoreBump, MarkCompacted: true,
+			Site: old.Site.Successor(site.ID(old.Cluster())),
 		}, b.log)
 		membertest.Must(s.t, err)
 		s.clusters[s.clusterOf(b)] = true
@@ -352,7 +363,7 @@ func (s *ownerStory) observe(d time.Duration) {
 		}
 		switch {
 		case rounds < 2:
-		case s.excuse == "":
+		case s.excuse == "" && !s.areSiblings(histories):
 			s.violation("%s and %s take writes in different histories", histories[0][0].name, histories[1][0].name)
 			s.t.FailNow()
 		case s.splitSince.IsZero():
@@ -361,6 +372,22 @@ func (s *ownerStory) observe(d time.Duration) {
 			s.wantSplitReported(histories)
 		}
 	}
+}
+
+// areSiblings reports whether all groups are different clusters, which the owner has made one beside the other. Neither
+// is the successor of the other, so both serve once they have begun to.
+func (s *ownerStory) areSiblings(groups [][]*board) bool {
+	for i, boards := range groups {
+		id, _ := datadir.ReadIdentity(boards[0].member.DataDir)
+		c := site.Cluster{ID: site.ID(id.Cluster()), State: id.Site}
+		for j, others := range groups {
+			isSuccessor := i != j && c.Continues(site.ID(s.clusterOf(others[0])))
+			if isSuccessor || id.Cluster() == s.firstCluster {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // histories writes on all boards at once. It returns those that have acknowledged the write, in groups that can read

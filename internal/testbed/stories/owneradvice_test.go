@@ -61,6 +61,16 @@ func (s *ownerStory) wantSplitReported(histories [][]*board) {
 	}
 }
 
+// commandToLeave returns the command with which a finding lets its member join the other cluster.
+func commandToLeave(f *finding.Finding) string {
+	_, command, _ := strings.Cut(f.Remedy, "To keep the other cluster, run ")
+	command, _, _ = strings.Cut(command, " on each node")
+	if command == "this" {
+		return f.Command
+	}
+	return command
+}
+
 // rejoin does what limpet member rejoin does, and reports whether it has found a cluster. command may have --cluster.
 func (s *ownerStory) rejoin(b *board, command string) bool {
 	sight, runs, err := server.LookAtSite(s.t.Context(), s.settingsOf(b), "")
@@ -116,7 +126,7 @@ func (s *ownerStory) followOneAdvice(isServed bool) {
 	for _, kind := range []finding.Kind{finding.SplitBrain, finding.Superseded} {
 		for _, b := range s.site {
 			f := s.findingOf(b, kind)
-			if f != nil && s.rejoin(b, f.Command) {
+			if f != nil && s.rejoin(b, commandToLeave(f)) {
 				return
 			}
 			if f != nil && !isServed && kind.ID == finding.Superseded.ID && !s.hasDataElsewhere() {

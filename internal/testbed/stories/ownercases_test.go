@@ -97,3 +97,35 @@ func TestReplaceOneAfterTheOther(t *testing.T) {
 		s.awaitServing(s.site...)
 	})
 }
+
+// TestOldMembersFollowARecovery needs no command, since the recovered member is at its known address.
+func TestOldMembersFollowARecovery(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.switchOff(s.site[0])
+		s.switchOff(s.site[2])
+		time.Sleep(5 * time.Second)
+		s.recover(s.site[0])
+		s.awaitServing(s.site[:2]...)
+		s.switchOn(s.site[2])
+		s.awaitServing(s.site...)
+	})
+}
+
+// TestFirstOfFiveIsEmptied has slow network links, as a model of an overloaded machine.
+func TestFirstOfFiveIsEmptied(t *testing.T) {
+	tellCase(t, siteShape{name: "five, grown from one", boards: 5}, func(s *ownerStory) {
+		for i, b := range s.site {
+			for _, other := range s.site[:i] {
+				s.network.SetLine(b.host, other.host, sim.Line{Delay: upTo(s.random, 200*time.Millisecond)})
+			}
+		}
+		s.switchOff(s.site[0])
+		s.empty(s.site[0])
+		s.await(returnLimit, "the first board to serve", func() bool {
+			ctx, cancel := s.newCall()
+			defer cancel()
+			resp, _ := pb.NewKVClient(s.site[0].conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})
+			return resp.GetHeader().GetClusterId() == s.firstCluster
+		})
+	})
+}

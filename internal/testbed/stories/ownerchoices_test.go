@@ -165,15 +165,16 @@ func TestNamedClustersShareAToken(t *testing.T) {
 	})
 }
 
-// TestCopyOfASoleMemberWaits checks that the original stays in charge, also after its restart.
-func TestCopyOfASoleMemberWaits(t *testing.T) {
+// TestCopyOfASoleMemberIsReported checks that both serve, also after a restart, until the owner chooses.
+func TestCopyOfASoleMemberIsReported(t *testing.T) {
 	tellCase(t, sole, func(s *ownerStory) {
 		s.cloneToSpare(s.site[0])
-		f := s.wantFinding(s.spare, finding.Superseded)
+		f := s.wantFinding(s.spare, finding.SplitBrain)
 		s.cutPower()
-		s.observe(20 * time.Second)
-		s.awaitServing(s.site[0])
-		s.rejoin(s.spare, f.Command)
+		s.await(returnLimit, "both copies to serve", func() bool { return len(s.histories()) == 2 })
+		s.wantFinding(s.site[0], finding.SplitBrain)
+		s.rejoin(s.spare, commandToLeave(f))
+		time.Sleep(5 * time.Second)
 		s.awaitServing(s.site[0], s.spare)
 	})
 }
@@ -183,14 +184,14 @@ func TestCardFromBeforeTheSiteGrew(t *testing.T) {
 		first := s.site[0]
 		s.change(first, "put in the first card", func(card string) { s.putIn(card, s.cards[first][0]) })
 		s.observe(20 * time.Second)
-		s.rejoin(first, s.wantFinding(first, finding.Superseded).Command)
+		s.rejoin(first, commandToLeave(s.wantFinding(first, finding.Superseded)))
 		s.awaitServing(s.site...)
 	})
 }
 
-// TestEmptyBoardsBeginOneCluster starts two boards at once, with one token and no other setting.
+// TestEmptyBoardsBeginOneCluster starts two boards at once, with one token and one cluster name.
 func TestEmptyBoardsBeginOneCluster(t *testing.T) {
-	tellCase(t, sole, func(s *ownerStory) {
+	tellCase(t, named, func(s *ownerStory) {
 		s.clusters[0] = true
 		s.putInNewCard(s.site[0])
 		s.switchOn(s.spare)
@@ -235,7 +236,7 @@ func TestRestartIsQuick(t *testing.T) {
 
 // TestJoinerLosesItsPower cuts off a joiner whose log names only the first member so far.
 func TestJoinerLosesItsPower(t *testing.T) {
-	tellCase(t, sole, func(s *ownerStory) {
+	tellCase(t, named, func(s *ownerStory) {
 		for range 200 {
 			value := make([]byte, 1000)
 			_, _ = rand.Read(value) // it never fails
@@ -263,10 +264,12 @@ func TestDataFromBeforeTheSiteGrew(t *testing.T) {
 			old := os.DirFS(filepath.Join(s.cards[first][0], "data"))
 			membertest.Must(s.t, os.RemoveAll(first.member.DataDir), os.CopyFS(first.member.DataDir, old))
 		})
-		f := s.wantFinding(first, finding.Superseded)
+		if f := s.wantFinding(first, finding.Superseded); !strings.Contains(f.Text, "cluster.json") {
+			s.violation("the finding does not name the note: %s", f.Text)
+		}
 		s.cutPower()
 		s.awaitServing(s.site[1:]...)
-		s.rejoin(first, f.Command)
+		s.rejoin(first, "limpet member rejoin")
 		s.awaitServing(s.site...)
 	})
 }

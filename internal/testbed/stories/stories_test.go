@@ -12,8 +12,9 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", defaultSeeds(), "number of stories")
-	firstSeed = flag.Uint64("first-seed", 1, "seed of the first story")
+	seeds      = flag.Uint64("seeds", defaultSeeds(), "number of stories")
+	ownerSeeds = flag.Uint64("owner-seeds", defaultSeeds()/10, "number of the longer stories of each owner")
+	firstSeed  = flag.Uint64("first-seed", 1, "seed of the first story")
 )
 
 // defaultSeeds returns a sample unless long tests are on. The race detector makes a story ten times as slow.

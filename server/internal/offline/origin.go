@@ -31,6 +31,7 @@ func ReadOrigin(database string) (site.Origin, error) {
 func restoredSite(given, source site.Origin, first int64) site.State {
 	given.Peers += source.Peers
 	if given.From != 0 && given.From != source.From {
+		given.Source = source.From
 		return newSite(given, 0, first)
 	}
 	given.From = source.From

@@ -233,7 +233,7 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	if err := startrev.WriteNote(r.cfg.DataDir, datadir.ParseID(id.Recovering), rev); err != nil {
 		r.Warnings = append(r.Warnings, "the revision could not be recorded for a later restore: "+err.Error())
 	}
-	id.Site = newSite(site.Origin{From: site.ID(id.Cluster()), IsTrial: id.Site.IsTrial}, rev-choice.bump, rev)
+	id.Site = newSite(id.Site.Successor(site.ID(id.Cluster())), rev-choice.bump, rev)
 	id.Backup = datadir.Lineage{From: cmp.Or(id.Backup.Line, id.ClusterID)}
 	id.ClusterID, id.Recovering, id.Forming = id.Recovering, "", false
 	if err := r.dir.Save(id); err != nil {

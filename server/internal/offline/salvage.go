@@ -197,7 +197,7 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 			s.dir.File(datadir.RootPasswordFile))
 	}
 	old := s.checked.identity
-	id.Site = newSite(site.Origin{From: site.ID(old.Cluster()), IsTrial: old.Site.IsTrial}, 0, s.out.Revision)
+	id.Site = newSite(old.Site.Successor(site.ID(old.Cluster())), 0, s.out.Revision)
 	texts[datadir.LossesFile] = s.lossesText()
 	if err := startrev.WriteNote(s.dir.Path(), id.Cluster(), s.out.Revision); err != nil {
 		s.out.Warnings = append(s.out.Warnings, "the revision could not be recorded for a later restore: "+err.Error())
