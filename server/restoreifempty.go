@@ -48,7 +48,11 @@ func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
 	}
 	defer place.Close()
 	if id.ClusterID == "" || id.Restoring {
-		if err := p.restoreFrom(ctx, place); err != nil {
+		err = p.restoreFrom(ctx, place)
+		for errors.Is(err, errSourceWentOn) {
+			err = p.restoreFrom(ctx, place)
+		}
+		if err != nil {
 			return fmt.Errorf("--restore-if-empty: the member has no data, and does not start: %w", err)
 		}
 	}
@@ -203,6 +207,9 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	}}
 	restoring.From = line.Cluster()
 	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
+		return err
+	}
+	if err := p.checkSourceIsGone(ctx, cfg, database, line, moment.Newest); err != nil {
 		return err
 	}
 	restored, err := Restore(ctx, cfg, restoring, p.log.Logger)
