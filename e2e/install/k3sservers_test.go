@@ -87,6 +87,7 @@ func TestK3sOnThreeServers(t *testing.T) {
 	replaceServer(t, servers, spare)
 
 	agent.Must(raiseNewestK3s)
+	checkSays(t, servers[0].Must("limpet k3s add-node --agent --output json | tr -d ' '"), `"command":"`)
 	agent.typeLine(printedLine(t, servers[0].typeLine("sudo limpet k3s add-node --agent"), getK3s))
 	servers[0].checkServes([]*Machine{agent})
 	checkSays(t, agent.Must("k3s --version"), servers[0].Must("k3s --version"))
