@@ -33,6 +33,7 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
+.PHONY: test-race-units test-race-stories
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -75,8 +76,8 @@ golden: ## rewrites the golden files and the generated docs; read the diff after
 test-32: ## the unit tests with 32 bits, on amd64
 	GOARCH=386 $(GO) test -timeout 30m ./...
 
-stories: ## 200 seeded stories, each scenario of the sweep, and lasting troubles; go test ./... has a sample
-	LIMPET_LONG_TESTS=1 $(GO) test -timeout 30m ./internal/testbed/stories
+stories: ## 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
+	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20)
 	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
 
 test: test-race test-tools ## unit tests with the race detector, the long ones too
@@ -91,9 +92,18 @@ RACE    := -race $(foreach p,$(NO_RACE),-gcflags=$(p)=-race=false)
 # With the threshold, the detector clears its records of a large allocation in place; mapping them anew costs a fault
 # for each page. The detector also makes pools drop their items, so there is much more garbage to collect. With GOGC,
 # members do not tune the collector; the tests of memtune unset it.
+RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE" \
+	$(GO) test $(RACE) -exec 'env GOGC=400' -timeout 40m
+
 test-race:
-	CGO_ENABLED=1 LIMPET_LONG_TESTS=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE" \
-		$(GO) test $(RACE) -exec 'env GOGC=400' -timeout 40m ./...
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
+
+# The next two targets are test-race with a sample of the stories, which take a quarter of its time.
+test-race-units:
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -v /testbed/stories)
+
+test-race-stories:
+	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1
 
 compile-race:
 	CGO_ENABLED=1 $(GO) list -export -deps -test $(RACE) ./... >/dev/null
