@@ -104,8 +104,13 @@ func (c *tlsConn) Close() error {
 // MemoryClient returns the share of the connection.
 func (c *tlsConn) MemoryClient() *memory.Client { return memory.ClientOf(c.Conn) }
 
-// ConnectionState returns the state at the end of the handshake.
-func (c *tlsConn) ConnectionState() tls.ConnectionState { return c.state }
+// ConnectionState returns the state at the end of the handshake, without the negotiated protocol. net/http gets only
+// HTTP/1 from this port, but since Go 1.27 it expects HTTP/2 if the state says "h2".
+func (c *tlsConn) ConnectionState() tls.ConnectionState {
+	state := c.state
+	state.NegotiatedProtocol = ""
+	return state
+}
 
 // Credentials returns the credentials for a gRPC server that accepts from Port.GRPC. TLS has ended
 // already; the server gets the state of it.
