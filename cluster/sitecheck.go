@@ -92,13 +92,17 @@ func (s *SiteCheck) act(sight *site.Sight, verdict site.Verdict, rival *site.Clu
 	s.sight.Store(sight)
 	switch verdict {
 	case site.Pause:
-		s.self.setWaiting("to see whether the cluster on " + rival.Names() + " elects a leader")
+		s.self.setWaiting("to see whether the cluster on " + rival.Machines() + " elects a leader")
 	case site.Yield:
 		s.self.setWaiting(fmt.Sprintf("for an operator: %s. limpet doctor%s shows the choices",
 			s.newest().Own.YieldText(), s.self.cfg.Site.CommandFlag))
 	}
 	return err
 }
+
+// JudgesCopies reports whether the rules of package site decide about a second process with this member's ID. That is
+// so for a sole member, whose copy cannot disturb a quorum.
+func (s *SiteCheck) JudgesCopies() bool { return s.self.hasSite() && s.self.isSole() }
 
 // Keep lets a member that has yielded serve its own data, also while the other cluster runs. It turns a rehearsal into
 // a real cluster.

@@ -141,7 +141,7 @@ func (g *Gossip) checkDuplicates() {
 		}
 		conflict, changed := g.table.confirmDuplicate(c, silent)
 		g.noteIf(changed)
-		if !conflict {
+		if !conflict || g.spansClusters(c) {
 			continue
 		}
 		here := c.nodes[0].addr
@@ -150,6 +150,17 @@ func (g *Gossip) checkDuplicates() {
 		}
 		g.reportDuplicate(c.id, here, c.nodes[1].addr)
 	}
+}
+
+// spansClusters reports whether the two nodes are in different clusters. A member keeps its ID in a recovery.
+func (g *Gossip) spansClusters(c duplicate) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	first, second := c.nodes[0].info.Cluster, c.nodes[1].info.Cluster
+	if c.nodes[0].name == "" {
+		first = g.self.Cluster
+	}
+	return first != second && first != 0 && second != 0
 }
 
 // answers reports whether a node answers to its name. Another process at the same address would

@@ -154,8 +154,7 @@ func (p *peering) onDuplicateID(id uint64, here, there string) {
 	if id != p.dir.Identity().Member() {
 		return
 	}
-	isSole := p.tokens != nil && !p.local.KnowsOtherBoards() // then cluster.SiteCheck decides
-	if !wait.IsClosed(p.life.serving) && !isSole {           // else the other process stops
+	if !wait.IsClosed(p.life.serving) && !p.local.Site().JudgesCopies() { // else the other process stops
 		p.life.fail(fmt.Errorf("%w (it runs at %s)", cluster.ErrCopy, there))
 	}
 }

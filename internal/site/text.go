@@ -13,6 +13,11 @@ func (c *Cluster) RejoinCommand() string { return "limpet member rejoin --cluste
 // Names returns the names of the members that have answered, for a sentence.
 func (c *Cluster) Names() string { return strings.Join(c.Members.Names(), " and ") }
 
+// Machines is Names with the addresses. A copy or a restore often has the name of the original.
+func (c *Cluster) Machines() string {
+	return strings.NewReplacer("=", " at ", "\n", " and ").Replace(strings.TrimSpace(string(c.Members)))
+}
+
 // Compare returns a sentence that says what the two clusters have written, or "" if that is unknown.
 func (c *Cluster) Compare(other *Cluster) string {
 	switch {
@@ -27,11 +32,10 @@ func (c *Cluster) Compare(other *Cluster) string {
 }
 
 func (c *Cluster) writesText(other *Cluster) string {
-	text := plural.Count(c.WritesSince(other), "write")
-	if c.YieldsTo != 0 && !c.IsNew { // its members have not applied their logs
-		return "at least " + text
+	if !c.HasLeader && !c.IsNew { // its members may not have applied their logs
+		return "an unknown number of writes"
 	}
-	return text
+	return plural.Count(c.WritesSince(other), "write")
 }
 
 // YieldText says why the member serves nothing. It names the other cluster's machines, or else the file that has the
