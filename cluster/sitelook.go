@@ -172,7 +172,12 @@ func (s *SiteCheck) addMember(all []site.Cluster, d, own *Description) []site.Cl
 		isGrownTwin := len(d.Members) > 1 && d.Index > own.Index
 		c.HasGrown = c.HasGrown || d.ID != own.ID || isGrownTwin
 	}
-	c.IsInPlace = c.IsInPlace || slices.Contains(s.self.cfg.Roster.Addresses(own.ID), d.route.Address)
+	for _, id := range s.self.cfg.Roster.members(own.ID) {
+		hasBegunIt := d.Site.IsFirst || d.ID == id // a member that has only joined proves no order of the operator
+		if hasBegunIt && s.self.cfg.Roster.address(id) == d.route.Address {
+			c.IsInPlace = true
+		}
+	}
 	c.IsStandalone = c.IsStandalone && member.IsStandalone
 	c.Members, c.HasLeader = c.Members.With(d.Name, d.route.Address), c.HasLeader || member.HasLeader
 	c.Recovered, c.Revision = max(c.Recovered, member.Recovered), max(c.Revision, member.Revision)

@@ -77,12 +77,14 @@ func withWords(list, more string) string {
 // State is what a member stores about its site.
 type State struct {
 	Origin
+	// IsFirst means that a restore, an import, a recovery or a salvage on this member has begun the cluster.
+	IsFirst bool `json:"is_first,omitempty"`
 	// IsNew is set from the beginning of a cluster on this member until its first look has found no obstacle.
 	IsNew    bool `json:"is_new,omitempty"`
 	YieldsTo ID   `json:"yields_to,omitempty"` // the cluster because of which the member serves nothing
 	// YieldedAs is the cluster name that the member had then.
 	YieldedAs string `json:"yielded_as,omitempty"`
-	// YieldedFor has the names of the members of YieldsTo that have answered last.
+	// YieldedFor names the machines of YieldsTo that have answered last.
 	YieldedFor string `json:"yielded_for,omitempty"`
 	// Outlived is a successor beside which this cluster has had a leader.
 	Outlived ID `json:"outlived,omitempty"`

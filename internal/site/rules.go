@@ -21,7 +21,7 @@ type Cluster struct {
 	IsStandalone bool `json:"-"`
 	// HasGrown means that it is the own cluster, with members that were added after the own data was copied.
 	HasGrown bool `json:"-"`
-	// IsInPlace means that it has answered at the known address of a member of the own cluster.
+	// IsInPlace means that its first member has answered at the known address of a member of the own cluster.
 	IsInPlace bool `json:"-"`
 }
 
@@ -79,14 +79,15 @@ func (s *Sight) Decide() (verdict Verdict, rival Cluster) {
 	return Yield, Cluster{ID: own.YieldsTo}
 }
 
-// stillYields reports whether a stored yield is still valid. v0.5.0 also yielded to ancestors, clones and neighbours.
+// stillYields reports whether a stored yield is still valid. v0.5.0 also yielded to ancestors and clones. A cluster
+// without a known relation may be a neighbour, or a successor after several restores, so the operator must decide.
 func (s *Sight) stillYields() bool {
 	own, id := &s.Own, s.Own.YieldsTo
 	if id == 0 || own.overrules(id) || slices.Contains(s.Gone, id) {
 		return false
 	}
-	if i := slices.IndexFunc(s.Others, func(c Cluster) bool { return c.ID == id }); i >= 0 {
-		return own.defersTo(&s.Others[i])
+	if id == own.ID {
+		return !slices.ContainsFunc(s.Others, func(c Cluster) bool { return c.ID == id && !c.HasGrown })
 	}
 	return own.IsNew || !own.replaces(id)
 }
@@ -104,7 +105,7 @@ func (s *State) Record(sight *Sight, verdict Verdict, rival *Cluster, clusterNam
 	}
 	s.Overruled = withWords(s.Overruled, own.Overruled)
 	if verdict == Yield {
-		s.YieldsTo, s.YieldedAs, s.YieldedFor = rival.ID, clusterName, cmp.Or(rival.Names(), own.YieldedFor)
+		s.YieldsTo, s.YieldedAs, s.YieldedFor = rival.ID, clusterName, cmp.Or(rival.Machines(), own.YieldedFor)
 		return
 	}
 	s.YieldsTo, s.YieldedAs, s.YieldedFor = 0, "", ""
@@ -115,7 +116,7 @@ func (s *State) Record(sight *Sight, verdict Verdict, rival *Cluster, clusterNam
 
 func (c *Cluster) decide(other *Cluster) Verdict {
 	switch {
-	case !c.defersTo(other), other.YieldsTo != 0, c.overrules(other.ID):
+	case !c.DefersTo(other), other.YieldsTo != 0, c.overrules(other.ID):
 		return Proceed
 	case !c.IsNew && other.IsNew: // the other one will find this cluster, and yield
 		return Proceed
@@ -125,8 +126,8 @@ func (c *Cluster) decide(other *Cluster) Verdict {
 	return Pause
 }
 
-// defersTo reports whether the history of the two clusters lets c yield to other.
-func (c *Cluster) defersTo(other *Cluster) bool {
+// DefersTo reports whether the history of the two clusters lets c yield to other.
+func (c *Cluster) DefersTo(other *Cluster) bool {
 	if other.ID == c.ID {
 		return other.HasGrown
 	}
@@ -164,7 +165,7 @@ func (c *Cluster) follows(other *Cluster) bool {
 // IsNeighbour reports whether c and other have nothing in common but their token.
 func (c *Cluster) IsNeighbour(other Cluster) bool {
 	isRelated := slices.ContainsFunc(append(c.replaced(), c.ID, c.Recovered), other.Continues)
-	return c.IsStandalone && other.IsStandalone && !isRelated
+	return c.IsStandalone && other.IsStandalone && !isRelated && c.YieldsTo != other.ID
 }
 
 // wasReplacedInPlace reports whether the operator has made other on a machine of c, and c has not served beside it.

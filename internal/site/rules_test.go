@@ -68,7 +68,7 @@ func TestDecide(t *testing.T) {
 		"source was seen alive":       {own: with(restored, isNew, yieldsTo(9)), other: empty, want: Yield},
 		"v0.5.0 yielded to ancestor":  {own: with(restored, yieldsTo(9)), other: empty, want: Proceed},
 		"v0.5.0 yielded to clone":     {own: with(old, yieldsTo(9)), other: with(old, leader), want: Proceed},
-		"v0.5.0 yielded to neighbour": {own: with(empty, yieldsTo(2)), other: restored, want: Proceed},
+		"v0.5.0 yielded to neighbour": {own: with(empty, yieldsTo(2)), other: restored, want: Yield},
 	} {
 		sight := Sight{Own: c.own, Others: []Cluster{c.other}, Gone: c.gone}
 		if got, _ := sight.Decide(); got != c.want {

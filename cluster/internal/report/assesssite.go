@@ -17,7 +17,8 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 	if r.isDeclaredRehearsal {
 		r.add(finding.Rehearsal.About(r.Name, r.Name+" is a rehearsal of a restore. The real cluster ignores it."))
 	} else if own.IsRehearsal {
-		kind := finding.Rehearsal.Advise("If it is your real cluster, restart it with --backup, or run:")
+		kind := finding.Rehearsal.Advise("To use it in production, shut down the cluster that it comes from. " +
+			"Then restart this member with --backup, or run:")
 		r.add(kind.Run("limpet member keep"+flag).About(r.Name, r.Name+" counts as a rehearsal, since it was restored "+
 			"by hand, under a new name and without a backup. Other members join it only by --join."))
 	}
@@ -27,7 +28,7 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 	}
 	for i := range sight.Others {
 		other := &sight.Others[i]
-		there := fmt.Sprintf("cluster %s, on %s", other.ID, other.Names())
+		there := fmt.Sprintf("cluster %s, on %s", other.ID, other.Machines())
 		switch {
 		case other.HasLeader:
 			f := finding.SplitBrain.New("Split brain: this site also has " + there + ", which accepts writes.")
@@ -42,13 +43,17 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 func (r *Report) addSuperseded(sight *site.Sight, flag string) {
 	own := &sight.Own
 	f := finding.Superseded.About(r.Name, r.Name+" does not serve clients: "+own.YieldText()+".")
-	if i := slices.IndexFunc(sight.Others, func(c site.Cluster) bool { return c.ID == own.YieldsTo }); i >= 0 {
-		f = withChoice(f, own, &sight.Others[i], flag)
-		f.Remedy = "If that cluster is only a test, stop it, and run limpet member keep" + flag + " here. " + f.Remedy
-	} else {
+	f.Command = "limpet member keep" + flag
+	switch i := slices.IndexFunc(sight.Others, func(c site.Cluster) bool { return c.ID == own.YieldsTo }); {
+	case i < 0:
 		f.Remedy = "That cluster does not answer. If you still use it, start it, and run limpet doctor again. " +
-			"If it is permanently gone:"
-		f.Command = "limpet member keep" + flag
+			"If it is permanently gone, or has nothing to do with this one:"
+	case !own.DefersTo(&sight.Others[i]):
+		f.Remedy = "If that is true, run " + sight.Others[i].RejoinCommand() + flag + ". If the two are independent:"
+	default:
+		ifTest := "If that cluster is only a test, stop it, and run " + f.Command + " here. "
+		f = withChoice(f, own, &sight.Others[i], flag)
+		f.Remedy = ifTest + f.Remedy
 	}
 	r.add(f)
 }
@@ -57,7 +62,9 @@ func (r *Report) addSuperseded(sight *site.Sight, flag string) {
 func withChoice(f finding.Finding, own, other *site.Cluster, flag string) finding.Finding {
 	f.Text = strings.TrimSpace(f.Text + " " + own.Compare(other))
 	stay, leave := own.RejoinCommand(), other.RejoinCommand()+flag
-	toStay := func(command string) string { return " To keep this cluster, run " + command + " on " + other.Names() }
+	toStay := func(command string) string {
+		return " To keep this cluster, run " + command + " on " + other.Machines()
+	}
 	toLeave := func(command string) string {
 		return " To keep the other cluster, run " + command + " on each node of this cluster"
 	}

@@ -203,6 +203,24 @@ func TestRecoveredCopyCostsOneCommand(t *testing.T) {
 	}
 }
 
+// TestJoinerOfACopyProvesNothing lets an empty board join the laptop, which thus appears at a member's address.
+func TestJoinerOfACopyProvesNothing(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.switchOffAll()
+		s.putIn(filepath.Dir(s.spare.member.DataDir), s.newestCard(s.site[0]))
+		s.recover(s.spare)
+		s.empty(s.site[2])
+		s.awaitServing(s.site[2], s.spare)
+		starts := s.site[0].starts.Load()
+		s.switchOn(s.site[0])
+		s.switchOn(s.site[1])
+		time.Sleep(time.Minute)
+		if s.clusterOf(s.site[1]) != s.firstCluster || s.site[0].starts.Load() != starts+1 {
+			s.violation("a member has given up its data, or has ended because the laptop has its ID")
+		}
+	})
+}
+
 // TestStandaloneBoardsStayApart gives two boards one token, and no other setting.
 func TestStandaloneBoardsStayApart(t *testing.T) {
 	tellCase(t, sole, func(s *ownerStory) {

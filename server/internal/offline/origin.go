@@ -42,5 +42,5 @@ func restoredSite(given, source site.Origin, first int64) site.State {
 // shared, and begins at the revision first.
 func newSite(o site.Origin, shared, first int64) site.State {
 	o.FromRevision, o.FirstRevision = shared, max(first, 1)
-	return site.State{Origin: o, IsNew: true}
+	return site.State{Origin: o, IsFirst: true, IsNew: true}
 }
