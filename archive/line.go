@@ -49,6 +49,7 @@ type Line struct {
 
 	label    label
 	replaced map[string]int64 // see replacedPath; nil: it has no such note
+	chain    []*Line          // the lines of which Last has found this one to be the last
 
 	otherKeys []uint32 // tags of the keys that Verify has missed among Keys
 

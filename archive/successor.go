@@ -175,7 +175,20 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 		return nil, fmt.Errorf("%s has the backups of the clusters %s, and %w",
 			place, strings.Join(ids, ", "), ErrNoSuccessor)
 	}
+	last[0].chain = used
 	return last[0], nil
+}
+
+// Ancestors returns the IDs of the other clusters among which Last has chosen l, separated by spaces. It returns "" if
+// Last has not chosen l.
+func (l *Line) Ancestors() string {
+	var ids []string
+	for _, other := range l.chain {
+		if id, _, _ := strings.Cut(other.Cluster(), "."); other != l {
+			ids = append(ids, id)
+		}
+	}
+	return strings.Join(ids, " ")
 }
 
 // isUnused reports whether a restored cluster has ended before its first base was complete, and has shipped no

@@ -205,7 +205,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	restoring := Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &Earlier{
 		Auto: true, Members: []Config{cfg}, ReadSnapshot: offline.SnapshotReader(ctx, folder),
 	}}
-	restoring.From = line.Cluster()
+	restoring.From, restoring.Site.Earlier = line.Cluster(), line.Ancestors()
 	if err := p.takeSecrets(ctx, line, &cfg, &restoring); err != nil {
 		return err
 	}

@@ -61,17 +61,12 @@ func (m *machine) wantValue(value string) { m.await("k\n"+value+"\n", "etcdctl",
 
 func (m *machine) awaitLog(text string) {
 	m.t.Helper()
-	m.must(proc.Eventually(timeout(m.t), pollInterval, func() error {
-		if !strings.Contains(m.member.Log.String(), text) {
-			return fmt.Errorf("%s has not logged %q", m.Name(), text)
-		}
-		return nil
-	}))
+	m.must(m.member.Log.Wait(timeout(m.t), text))
 }
 
 // startWithBackup starts a member, and returns the flag of its backup when that has a value.
 func (m *machine) startWithBackup(folder, value string) string {
-	m.start("--backup="+folder, "--backup-interval=200ms")
+	m.start("--backup="+folder, "--backup-interval=200ms", "--restore-if-empty")
 	m.put(value)
 	m.await("up to date", "backup", "status")
 	m.await("", "backup", "verify", "--from", folder)
@@ -166,6 +161,20 @@ func scratch(a, b *machine) {
 	a.startWithBackup(folder, "a")
 	b.await("", "restore", "--from", folder, "--data-dir="+b.dir, "--config-file="+b.dir+".yaml", sharedToken)
 	a.put("unharmed")
+}
+
+// TestFirstContainerReturns replaces a container twice. The third one must know the first from the backup.
+func TestFirstContainerReturns(t *testing.T) {
+	t.Parallel()
+	all, folder := newMachines(t, currentProgram(t), 3), t.TempDir()
+	for i, m := range all {
+		if i > 0 {
+			all[i-1].stop()
+		}
+		m.startWithBackup(folder, m.Name())
+	}
+	all[0].start()
+	all[0].awaitLog("has replaced this member's cluster")
 }
 
 // TestUpgradeEndsAWrongYield upgrades a restored member that has yielded to the board that it replaces.

@@ -293,7 +293,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	if err := r.restoreK3sKeys(line, folder.database()); err != nil {
 		return err
 	}
-	restoring.IsBuilt, restoring.From = true, line.Cluster()
+	restoring.IsBuilt, restoring.From, restoring.Site.Earlier = true, line.Cluster(), line.Ancestors()
 	if r.old != nil {
 		restoring.AutoTLSSecret = r.old.AutoTLSSecret
 	}
