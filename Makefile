@@ -28,12 +28,13 @@ MAIN    := .
 CACHE   := $(CURDIR)/.cache
 
 FUZZTIME ?= 30s
+NEWEST_GO ?= go1.27.3
 
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-units test-race-stories
+.PHONY: test-race-units test-race-stories test-newest test-newest-http
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -67,6 +68,13 @@ quick: rules ## before each commit: the rules, go vet in every module, the unit 
 
 test-plain: ## the README's test command; some tests run only without the race detector
 	$(GO) test ./...
+
+test-newest: ## the README's test command with the newest Go, which Go downloads; PACKAGES=./wire for some
+	GOTOOLCHAIN=$(NEWEST_GO) $(GO) test $(or $(PACKAGES),./...)
+
+test-newest-http: PACKAGES = ./wire ./server ./server/clientport ./internal/httpmemory ./witness \
+	./api/console ./api/gateway ./api/ops ./api/v2
+test-newest-http: test-newest
 
 golden: ## rewrites the golden files and the generated docs; read the diff afterwards
 	LIMPET_UPDATE_GOLDEN=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \

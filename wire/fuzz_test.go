@@ -39,6 +39,7 @@ func fuzzConn(t *testing.T, try bool, send func(*client) (complete bool)) {
 		}
 		_ = c.line.Close()
 		s.GracefulStop()
+		time.Sleep(time.Second) // net/http waits for half of that before it closes a connection with an unread body
 		equal(t, "calls, handlers and senders", [3]int{len(served.calls), served.abandoned, served.flow.waiting.Len()}, [3]int{})
 	})
 }

@@ -29,6 +29,7 @@ jobs:
           - check
           - test
           - test-plain
+          - test-newest
           - test-32
           - stories
     steps: &steps

@@ -76,7 +76,8 @@ func (v v2Client) do(text string) v2Answer {
 // want sends a request and compares the answer, except for expiration times.
 func (v v2Client) want(text, want string) {
 	v.t.Helper()
-	if got := withoutTimes(v.do(text).String()); got != want {
+	got := strings.ReplaceAll(withoutTimes(v.do(text).String()), "\ufffd", `\ufffd`) // Go 1.27 does not escape it
+	if got != want {
 		v.t.Errorf("%s:\n got %s\nwant %s", text, got, want)
 	}
 }
