@@ -87,6 +87,7 @@ func memberCanStopCommand() *cli.Command {
 			return canstop.Report(c, fetch, func(r *cluster.Report) canstop.Votes {
 				v := memberVotes(r)
 				v.HasLastAPIServer = !c.Bool("ignore-k3s") && hasLastAPIServer(r)
+				v.IsCountingK3s = !c.Bool("ignore-k3s") && r.IsCountingK3s && k3s.Installed().HasServer()
 				return v
 			})
 		},

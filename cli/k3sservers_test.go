@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"limpet/cli/internal/canstop"
 	"limpet/cluster"
 	"limpet/internal/member/kubeservers"
 )
@@ -47,5 +48,11 @@ func TestStatusCountsK3sServers(t *testing.T) {
 		if err := printStatus(&out, r, nil, output); err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("got %q, %v, want %q in it", &out, err, want)
 		}
+	}
+}
+
+func TestCanStopWaitsForTheCount(t *testing.T) {
+	if got := (canstop.Votes{Total: 3, IsCountingK3s: true}).Verdict(); got.CanStop {
+		t.Errorf("got %+v, want a refusal", got)
 	}
 }

@@ -120,7 +120,7 @@ type Config struct {
 	// Data returns the newest revision, and warnings about what Kubernetes has stored. It is called like DiskErr.
 	Data func() (revision int64, warnings []string)
 	// K3s counts the k3s servers, and expects no more than limit. It is called like DiskErr, and may be nil.
-	K3s func(limit int) *kubeservers.Count
+	K3s func(limit int) (count *kubeservers.Count, isPending bool)
 
 	WitnessKeys    WitnessKeys   // nil if the cluster has no token
 	WitnessAddress string        // where to call the witness, host:port; empty: where it was last seen

@@ -102,7 +102,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 		}
 	}
 	if count := s.self.cfg.K3s; count != nil {
-		r.K3s = count(report.MaxK3sServers(r))
+		r.K3s, r.IsCountingK3s = count(report.MaxK3sServers(r))
 	}
 	if data := s.self.cfg.Data; data != nil {
 		var warnings []string

@@ -189,11 +189,12 @@ func (p *peering) dataFacts() (revision int64, warnings []string) {
 }
 
 // countK3s is cluster.Config.K3s.
-func (p *peering) countK3s(limit int) *kubeservers.Count {
+func (p *peering) countK3s(limit int) (_ *kubeservers.Count, isPending bool) {
 	if r := p.replica.Load(); r.canReadKeys() {
-		return p.kubeServers.Count(r.store.View(), limit)
+		isPending = p.kubeServers.IsPending(r.store.View())
+		return p.kubeServers.Count(r.store.View(), limit), isPending
 	}
-	return nil
+	return nil, false
 }
 
 // sampleKubeServers runs until ctx ends.

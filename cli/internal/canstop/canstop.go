@@ -37,6 +37,8 @@ type Votes struct {
 	Obstacle string
 	// HasLastAPIServer means that k3s has several servers, and runs only on this machine.
 	HasLastAPIServer bool
+	// IsCountingK3s means that HasLastAPIServer is not known yet.
+	IsCountingK3s bool
 }
 
 // Verdict is the JSON form of can-stop.
@@ -58,6 +60,9 @@ func (v Votes) Verdict() Verdict {
 		return Verdict{CanStop: true, Reason: "it does not vote now"}
 	case goesOn && v.HasLastAPIServer:
 		return Verdict{Reason: "the Kubernetes API would stop: no other k3s server runs. " +
+			"If you only restart limpet, add --ignore-k3s"}
+	case goesOn && v.IsCountingK3s:
+		return Verdict{Reason: "it is not yet known whether another k3s server runs: try again in 20 seconds. " +
 			"If you only restart limpet, add --ignore-k3s"}
 	case goesOn && len(v.Untested) > 0:
 		names := printer.Printable(strings.Join(v.Untested, " and "))

@@ -54,6 +54,8 @@ type Report struct {
 	KeyMemory *keymemory.Usage `json:"key_memory,omitempty"`
 	// K3s is nil without k3s servers, and until the member has had a leader for 15 to 20 s.
 	K3s *kubeservers.Count `json:"k3s,omitempty"`
+	// IsCountingK3s means that k3s uses the store, and that K3s is nil only for lack of that time.
+	IsCountingK3s bool `json:"is_counting_k3s,omitempty"`
 
 	Revision int64         `json:"revision,omitempty"` // the newest one of the member that made the report
 	Alarms   []AlarmReport `json:"alarms,omitempty"`

@@ -88,6 +88,14 @@ func (t *Tracker) Count(v sqlstore.View, limit int) *Count {
 	return &Count{Running: len(running), Servers: len(running) + stopped, Addresses: running, Down: down}
 }
 
+// IsPending reports whether k3s uses the store, but there are too few samples for a Count.
+func (t *Tracker) IsPending(v sqlstore.View) bool {
+	_, hasK3s := Users(v)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return hasK3s && t.revs[0] == 0
+}
+
 // renewedAfter returns the addresses of the keys that were written after rev, and have at least this version. It
 // returns none if rev is 0. It modifies keys.
 func renewedAfter(keys []Key, rev, version int64) []string {
