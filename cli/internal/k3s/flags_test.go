@@ -55,3 +55,15 @@ func TestReplacedServerFollowsTheCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoredServiceFollowsTheCluster(t *testing.T) {
+	d := machine(t, nil)
+	d.service.file = "k3s.service"
+	servers := []Server{
+		{Name: d.NodeName(), Version: "v1.35.1+k3s1"}, {Name: "other", Version: "v1.36.1+k3s1", keyState: "start"},
+	}
+	line, notes := d.InstallLine(Data{Servers: servers, Alive: []string{"192.0.2.1"}}, Install{})
+	if !strings.Contains(line, "v1.36.1") || !strings.Contains(strings.Join(notes, " "), d.SecretsKeyFile()) {
+		t.Errorf("got %q and %q, want the cluster's version, and a note about its key", line, notes)
+	}
+}

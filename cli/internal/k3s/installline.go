@@ -21,6 +21,9 @@ import (
 // deletes it.
 const InstallTokenFile = "/etc/rancher/k3s/limpet-token"
 
+// NodePasswordFile has the password with which k3s proves that this machine owns its Node.
+const NodePasswordFile = "/etc/rancher/node/password"
+
 // DerivedMark begins a k3s token that follows from limpet's.
 const DerivedMark = "fromlimpet"
 
@@ -95,8 +98,8 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 		l.addSettingsOf(model)
 	}
 	needsKey := model.keyState != "" && i.AgentOf == "" && !exists(d.SecretsKeyFile())
-	if needsKey && i.Token != "" && !data.Bootstrap.HasSecretsKey([]byte(i.Token)) {
-		l.note("First copy %s from a server. The datastore lacks that key for the Secrets.", d.SecretsKeyFile())
+	if needsKey && !data.Bootstrap.HasSecretsKey([]byte(i.Token)) {
+		l.note("First copy %s from a server. The datastore may lack that key for the Secrets.", d.SecretsKeyFile())
 	}
 	words := slices.Concat([]string{"curl -sSfL https://get.k3s.io |"}, l.variables, []string{"sh -s -"}, l.args)
 	return strings.Join(words, " "), l.notes
@@ -110,7 +113,7 @@ func (d Datastore) modelServer(data Data) (model Server) {
 		}
 	}
 	i := slices.IndexFunc(data.Servers, func(s Server) bool { return s.Name != d.NodeName() && !s.isUnreachable })
-	if i < 0 || len(data.Alive) == 0 || d.service.file != "" {
+	if i < 0 || len(data.Alive) == 0 {
 		return model
 	}
 	for name := range criticalDefaults {

@@ -71,7 +71,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		switch isOwn := s.Name == b.store.NodeName(); {
 		case isOwn && b.isAlone(): // a restore may have brought no password, or that of another server
 			err = b.forgetNodePassword(ctx, s.Name)
-		case isOwn && !exists("/etc/rancher/node/password") && b.hasNodePassword(ctx, s.Name):
+		case isOwn && !exists(k3s.NodePasswordFile) && b.hasNodePassword(ctx, s.Name):
 			lines = append(lines, "k3s knows this name with another password. If this machine replaces that node, "+
 				"first run on another server:",
 				indented("sudo k3s kubectl -n kube-system delete secret "+program.ShellWord(s.Name+passwordSuffix)))
