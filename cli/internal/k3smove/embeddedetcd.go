@@ -209,7 +209,11 @@ func (b *board) releaseNodes(ctx context.Context) (err error) {
 			kubectl("patch", file, "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
 		}
 	}
-	for _, node := range kubectl("get", "nodes", "--output=name") {
+	nodes := kubectl("get", "nodes", "--output=name")
+	for i, node := range nodes {
+		if i > 0 && i%20 == 0 {
+			b.say("Released %d of %d Nodes.", i, len(nodes))
+		}
 		for _, args := range releaseCommands(node) {
 			kubectl(args...)
 		}
