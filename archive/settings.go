@@ -300,6 +300,12 @@ func decodeSettings(stored []byte, n settingsName, keys RecoveryKeys) (s Setting
 // PreferFilesOf makes Files take those of a member, as far as it has shipped any.
 func (l *Line) PreferFilesOf(member uint64) { l.filesOf = member }
 
+// HasOnlyOthersFiles reports whether Files returns those of another member, since the preferred one has shipped none.
+func (l *Line) HasOnlyOthersFiles() bool {
+	mayBeOwn := func(n bundleName) bool { return n.member == l.filesOf || n.member == 0 }
+	return l.filesOf != 0 && len(l.bundles) > 0 && !slices.ContainsFunc(l.bundles, mayBeOwn)
+}
+
 // PublicKey returns the public key with which the newest objects are encrypted, if its recovery key is in l.Keys.
 // Otherwise it returns "".
 func (l *Line) PublicKey() string {

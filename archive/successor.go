@@ -184,7 +184,8 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 func (l *Line) Ancestors() string {
 	var ids []string
 	for _, other := range l.chain {
-		if id, _, _ := strings.Cut(other.Cluster(), "."); other != l {
+		if other != l {
+			id, _, _ := strings.Cut(other.Cluster(), ".")
 			ids = append(ids, id)
 		}
 	}

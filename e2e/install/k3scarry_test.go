@@ -73,6 +73,28 @@ func TestK3sDataSurvivesTheCard(t *testing.T) {
 	s.first().checkClosed()
 }
 
+// TestK3sCardDiesBeforeItsFilesAreUploaded restores the second server, of which the backup has only the settings.
+func TestK3sCardDiesBeforeItsFilesAreUploaded(t *testing.T) {
+	if os.Getenv("E2E_LONG") == "" {
+		t.Skip("needs E2E_LONG=1")
+	}
+	t.Parallel()
+	s := newK3sSite(t, 2)
+	second := s.servers[1]
+	const dropIns = "/etc/systemd/system/limpet-backup-files.service.d"
+	second.Must("mkdir -p " + dropIns)
+	second.Write(dropIns+"/off.conf", "[Unit]\nConditionPathExists=/no\n", 0o644)
+	s.install("")
+	s.first().waitFinding("backup-has-files")
+	s.first().waitOutput("ls "+backupFolder+"/*/settings | wc -l", "[2-9]")
+	s.waitUploaded()
+	s.loseCards()
+	card := s.first()
+	restore := "sh install.sh --restore-member " + second.Name() + " --restore-from " + backupFolder
+	checkSays(t, card.typeLine(restore+s.recoveryKeyFlag()), "the backup has no files of "+second.Name())
+	card.Must("test ! -e /etc/rancher/node/password && test ! -e /etc/systemd/system/k3s.service")
+}
+
 // TestK3sServersDiffer turns encryption on for one of two servers. Then it replaces the other, which must get that flag
 // and the key, and keep its label.
 func TestK3sServersDiffer(t *testing.T) {

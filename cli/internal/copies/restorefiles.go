@@ -32,6 +32,10 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 		})
 		return nil
 	}
+	if r.restoresK3s() && line.HasOnlyOthersFiles() {
+		r.result.warn("the backup has no files of " + r.result.Member + ", so this node gets the k3s settings of " +
+			"another server. Before you install k3s, correct the names and addresses in /etc/rancher/k3s")
+	}
 	// k3s's service names its configuration file, and that names its data directory.
 	for done := []string{}; ; {
 		roots, d := r.roots, k3s.Installed()
@@ -69,6 +73,13 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 	if !r.c.IsSet("files") {
 		missing = d.OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
 		r.dropUnwanted(files, d, line.Cluster())
+	}
+	if r.restoresK3s() && line.HasOnlyOthersFiles() { // this machine's Node has its flags
+		for _, root := range append(d.ServicePaths(), k3s.NodePasswordFile) {
+			for _, path := range files.Files(root) {
+				delete(files, path)
+			}
+		}
 	}
 	if err := files.CheckFree(); err != nil {
 		return err
