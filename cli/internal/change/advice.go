@@ -150,6 +150,10 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 	case expectsOthers && len(r.Members) >= boards:
 		c.info("The cluster has %d members, and needs no more nodes.", len(r.Members))
 		return
+	case r.Cluster != "" && r.Leader == "" && len(r.Members) > 1:
+		c.info("The cluster has no quorum, so no node can join. Start its other members, " +
+			"or see limpet help card-died/the-data-has-survived-on-another-disk")
+		return
 	case installer("TERMINAL") != "":
 		c.info("Run this command on the next node. It contains the cluster's token: keep it secret.")
 	default:

@@ -3,10 +3,12 @@ package copies
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"limpet/archive"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
 	"limpet/server/datadir"
 )
 
@@ -49,7 +51,21 @@ func (r *backupRestore) restoreAroundData(line *archive.Line) error {
 	if err := r.config.write(); err != nil {
 		return err
 	}
-	r.result.note("the member's data in " + r.cfg.DataDir + " has survived, and was kept. " +
-		"To replace it by the backup's, run sudo limpet restore afterwards")
+	if err := r.restoreSecretsKey(line); err != nil {
+		return err
+	}
+	r.result.note("the member's data in " + r.cfg.DataDir + " has survived, and was kept")
 	return change.TakeOverData(r.config.owner, r.cfg.DataDir, r.cfg.WALDir)
+}
+
+// restoreSecretsKey searches the files of all servers for a missing key that the surviving Secrets need. It reads
+// the database without its write-ahead log, so it may fail. limpet k3s setup then reports the missing key.
+func (r *backupRestore) restoreSecretsKey(line *archive.Line) error {
+	d := k3s.Installed()
+	if _, err := os.Stat(d.SecretsKeyFile()); err == nil || !r.restoresK3s() {
+		return nil
+	}
+	data := readK3sData(filepath.Join(r.cfg.DataDir, datadir.DatabaseFile), func(string) {})
+	found := d.FindKeys(data, func(matches func([]byte) bool) []byte { return line.FindFile(r.c.Context, matches) })
+	return d.WriteKeys(k3s.Keys{Secrets: found.Secrets})
 }
