@@ -10,11 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/servertest"
+	"limpet/testtime"
 )
 
 // tokenDir returns a data directory that has only a token, which is enough for these commands.
@@ -239,7 +241,13 @@ func TestTLSOfMemberClient(t *testing.T) {
 			args := slices.Concat(command, []string{"--timeout=1s", "--endpoints", c.endpoint}, c.flags)
 			// Owner: this test; ends with the command, which waits until its timeout.
 			refused.Go(func() {
-				if out, err := limpet(args...); err == nil || !strings.Contains(err.Error(), c.want) {
+				out, err := limpet(args...)
+				// On a busy machine, the timeout may pass before the first handshake has ended.
+				end := testtime.Deadline()
+				for err != nil && err.Error() == "context deadline exceeded" && time.Now().Before(end) {
+					out, err = limpet(args...)
+				}
+				if err == nil || !strings.Contains(err.Error(), c.want) {
 					t.Errorf("limpet %v: %v, want %q in\n%s", args, err, c.want, out)
 				}
 			})
