@@ -34,7 +34,7 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-units test-race-stories test-newest test-newest-http
+.PHONY: test-race-core test-race-commands test-race-stories test-newest test-newest-http
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -106,9 +106,13 @@ RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE"
 test-race:
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
 
-# The next two targets are test-race with a sample of the stories, which take a quarter of its time.
-test-race-units:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -v /testbed/stories)
+# The next three targets divide test-race for .ci/run, with a sample of the stories.
+test-race-core:
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/internal/testbed)')
+	LIMPET_LONG_TESTS=1 $(GO) test ./cli # its long tests, in case test-race-commands does not follow
+
+test-race-commands:
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) . ./cli/... $$($(GO) list ./internal/testbed/... | grep -v /stories)
 
 test-race-stories:
 	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1

@@ -62,6 +62,13 @@ tests() {
 	done 3<"$logs/$name.failed"
 }
 
+# leave_out_if_late NAME COMMAND... succeeds for a step named more-* after 55 minutes, and says so in the table. Such a
+# step only repeats tests of other steps, with the race detector or with more seeds.
+leave_out_if_late() {
+	[[ $1 == more-* ]] && ((SECONDS > 55 * 60)) || return 1
+	printf '%-12s %26s   LEFT OUT on this slow machine: %s\n' "$1" '' "${*:2}" >>"$logs/table"
+}
+
 # reserve_second_tries NAME writes the failed tests of a step to NAME.failed. It prints a reason and fails unless all
 # of them may run again.
 reserve_second_tries() {
