@@ -114,7 +114,7 @@ func (s *SiteCheck) Keep() error {
 			id.Site.Overrule(id.Site.YieldsTo)
 		case id.Site.IsTrial:
 			id.Site.IsNew, id.Site.IsTrial, id.Site.IsGuessed = false, false, false
-		default:
+		case id.Site.Overruled == "": // otherwise the same order on another member may have released this one
 			return errors.New("this member is not blocked by another cluster")
 		}
 		return nil

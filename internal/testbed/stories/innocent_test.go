@@ -198,6 +198,9 @@ func TestRecoveredCopyCostsOneCommand(t *testing.T) {
 				s.clusters = map[uint64]bool{cluster: true}
 				s.awaitServing(s.site...)
 				s.wantNoProblem(s.site...)
+				if s.ask(s.site[0], http.MethodPost, "/member/keep") == nil { // v0.5.0 needed it on each member
+					s.violation("the command fails on the second member")
+				}
 			})
 		})
 	}
