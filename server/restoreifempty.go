@@ -16,6 +16,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
+	"limpet/internal/wait"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/startrev"
@@ -49,7 +50,10 @@ func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
 	defer place.Close()
 	if id.ClusterID == "" || id.Restoring {
 		err = p.restoreFrom(ctx, place)
-		for errors.Is(err, errSourceWentOn) {
+		for pause := sourcePause; errors.Is(err, errSourceWentOn); pause = min(2*pause, maxSourcePause) {
+			if !wait.Sleep(ctx.Done(), pause) {
+				return ctx.Err()
+			}
 			err = p.restoreFrom(ctx, place)
 		}
 		if err != nil {

@@ -16,6 +16,9 @@ import (
 // its ports the time for its last upload.
 const sourcePause = 3 * time.Second
 
+// maxSourcePause bounds the pause between two reads of a backup to which an unreachable member still uploads.
+const maxSourcePause = 5 * time.Minute
+
 // errSourceWentOn means that a backup must be read again.
 var errSourceWentOn = errors.New("the cluster of the backup was running while its backup was read")
 
@@ -37,9 +40,6 @@ func (p *dirPreparer) checkSourceIsGone(
 		}
 		p.log.Warn("--restore-if-empty: waiting, since another member still uploads to the backup",
 			"cluster", now.Cluster(), "place", line.Place().String())
-	}
-	if !wait.Sleep(ctx.Done(), sourcePause) {
-		return ctx.Err()
 	}
 	return errSourceWentOn
 }
