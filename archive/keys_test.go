@@ -3,6 +3,7 @@ package archive
 import (
 	"bytes"
 	"errors"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strings"
@@ -105,5 +106,32 @@ func TestFiles(t *testing.T) {
 func TestPathsOutOfTheRootAreIgnored(t *testing.T) {
 	if got := (Bundle{"/a/../etc/passwd": {}, "a/b": {}, "/ab": {}, "/a/b": {}}).Files("/a"); len(got) != 1 || got[0] != "/a/b" {
 		t.Errorf("got %q", got)
+	}
+}
+
+// TestPlainObjectsLackThePublicKey has a member that uploads in clear while its cluster gets a key.
+func TestPlainObjectsLackThePublicKey(t *testing.T) {
+	const key = "age1ofthecluster"
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	c.ship()
+	w := m.cfg.Store.Writer()
+	w.SetIndex(1)
+	w.Begin(c.now.UnixMilli())
+	w.SetRecord("backup", "backup", []byte(`{"place":"/elsewhere","public_key":"`+key+`"}`))
+	w.End()
+	w.Publish(1)
+	c.log = append(c.log, nil)
+	c.ship()
+	got, _, err := c.restore(Target{})
+	if want := `{"place":"/elsewhere","public_key":""}`; got.records["backup"] != crc32.ChecksumIEEE([]byte(want)) {
+		t.Errorf("got %v and %v, want the record %s", got, err, want)
+	}
+
+	m.cfg.NeedsKey = func() bool { return true }
+	before := len(c.place.objects)
+	c.put("secret", "1")
+	if err := m.step(t.Context(), 0); err == nil || m.last(t.Context()) != nil || len(c.place.objects) != before {
+		t.Errorf("with a key for this place: got %v and %d new objects", err, len(c.place.objects)-before)
 	}
 }

@@ -168,7 +168,7 @@ func (w *lineWriter) ship(ctx context.Context) error {
 
 // last ships what is left when the member stops.
 func (w *lineWriter) last(ctx context.Context) error {
-	if w.head == nil {
+	if w.head == nil || w.hasWrongKey() {
 		return nil
 	}
 	err := w.shipChanges(ctx)

@@ -8,6 +8,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"limpet/sqlstore"
+	"limpet/txn"
 )
 
 const (
@@ -74,12 +75,27 @@ func (w *objectWriter) adder(full kind) func(*sqlstore.Update) error {
 			o.earliest = u.Time
 		}
 		o.latest, o.end.Rev = max(o.latest, u.Time), max(o.end.Rev, u.Rev)
+		if w.key.tag == 0 {
+			u = withoutPublicKey(u)
+		}
 		w.encoder.data = w.encoder.data[:0]
 		w.encoder.add(u)
 		w.bytes, w.updates = w.bytes+len(w.encoder.data), w.updates+1
 		_, err := w.compressor.Write(w.encoder.data)
 		return err
 	}
+}
+
+// withoutPublicKey returns an update that may be stored in clear. The record of the backup's settings can have the key
+// of a later or a second backup, with which that one could be forged.
+func withoutPublicKey(u *sqlstore.Update) *sqlstore.Update {
+	settings := txn.ParseBackup(u.Record)
+	if settings == nil || settings.PublicKey == "" {
+		return u
+	}
+	plain := *u
+	plain.Record.Data = bytes.ReplaceAll(u.Record.Data, []byte(settings.PublicKey), nil)
+	return &plain
 }
 
 // finish stores the object, and starts the next one.

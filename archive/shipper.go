@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -47,7 +48,7 @@ type Config struct {
 	OnList      func() // is called after each list of the place, which may be another disk now; may be nil
 	// OnDataDisk reports whether the place is on the disk of the member's data; may be nil.
 	OnDataDisk func() bool
-	// NeedsKey reports whether the cluster encrypts what it ships to this place; may be nil.
+	// NeedsKey reports whether the cluster encrypts what it ships to this place, and not with Key; may be nil.
 	NeedsKey func() bool
 
 	Name    string  // of the cluster; may be empty
@@ -176,6 +177,17 @@ func (s *Shipper) State() State {
 			"run limpet backup send-files as root"
 	}
 	return st
+}
+
+func (s *Shipper) hasWrongKey() bool { return s.cfg.NeedsKey != nil && s.cfg.NeedsKey() }
+
+// checkKey returns an error if the member would ship in clear what its cluster encrypts.
+func (s *Shipper) checkKey() error {
+	if s.cfg.Key.tag != 0 || !s.hasWrongKey() {
+		return nil
+	}
+	return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: set that flag, "+
+		"or choose another destination; to continue without encryption, see limpet backup end --help", s.cfg.Place)
 }
 
 // locked calls change while it holds mu.

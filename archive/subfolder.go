@@ -42,6 +42,9 @@ func newestFolder(t tree) (use folderUse) {
 // storeObject writes an object into the folder in use, or into a new subfolder if that is full. It returns
 // backup.ErrFolderFull if the generation takes no more subfolders.
 func (s *Shipper) storeObject(ctx context.Context, line lineName, use *folderUse, o *object, content []byte) error {
+	if err := s.checkKey(); err != nil {
+		return err
+	}
 	o.subfolder = use.subfolder
 	err := backup.ErrFolderFull
 	if use.objects < maxFolderObjects || s.isBucket() {

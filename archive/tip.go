@@ -42,9 +42,8 @@ type tip struct {
 
 // list finds the tip in the place, and starts to remove old generations.
 func (w *lineWriter) list(ctx context.Context) error {
-	if w.cfg.Key.tag == 0 && w.cfg.NeedsKey != nil && w.cfg.NeedsKey() {
-		return fmt.Errorf("the backup in %s is encrypted, but this member has no --backup-public-key: set that flag, "+
-			"or choose another destination; to continue without encryption, see limpet backup end --help", w.cfg.Place)
+	if err := w.checkKey(); err != nil {
+		return err
 	}
 	found, t, older, err := w.findOwnTip(ctx)
 	if err != nil {

@@ -101,7 +101,7 @@ func (b *continuousBackup) startShipper(
 	fullPlace := backup.FullPlace(o.Place, o.keys)
 	needsKey := func() bool {
 		known := b.node.Membership().Backup
-		return known != nil && known.Place == fullPlace && known.PublicKey != ""
+		return known != nil && known.Place == fullPlace && known.PublicKey != "" && known.PublicKey != o.PublicKey
 	}
 	shipper := archive.NewShipper(archive.Config{
 		Place: place, Key: key, Interval: o.Interval, Generation: o.Generation, Retention: o.Retention,
