@@ -68,6 +68,18 @@ func (w *lineWriter) isCheckDue() bool {
 	return now.Sub(w.checkFailedAt).Abs() >= lookPause(w.cfg.Interval)
 }
 
+// olderChecks returns the bases that have last passed a check, unless the newest base is one of them.
+func (w *lineWriter) olderChecks() []objectID {
+	bases := []objectID{w.lastCheck.base}
+	for _, m := range w.marks {
+		bases = append(bases, m.base)
+	}
+	if w.hasBase && slices.Contains(bases, w.baseID) {
+		return nil
+	}
+	return bases
+}
+
 // noteChecks sets the time of the last check in the state, after a list of the place.
 func (w *lineWriter) noteChecks() {
 	at := int64(0)
@@ -111,6 +123,9 @@ func (w *lineWriter) advanceCheck(ctx context.Context) {
 	default:
 		w.warn(warnCheck, "")
 		w.check, w.lastCheck, w.marks, w.damagedBases = nil, c.mark, []checkMark{c.mark}, 0
+		if w.keepsChecked.Swap(false) {
+			w.mustList = true // a list starts the pruning again
+		}
 		w.locked(func() { w.state.CheckedAtMs = c.mark.atMs })
 	}
 }

@@ -188,11 +188,48 @@ func TestConfirmHeadBetweenGenerations(t *testing.T) {
 		c.put("a", "1")
 		c.ship()
 		if isPruned {
-			check(t, c.members[0].removeGeneration(t.Context(), c.members[0].line, 1))
+			check(t, c.members[0].removeGeneration(t.Context(), c.members[0].line, 1, nil))
 		} else {
 			delete(c.place.objects, c.members[0].State().BaseObject) // as if it were on its way
 		}
 		check(t, ConfirmHead(t.Context(), c.place, oldHead))
 		check(t, ConfirmHead(t.Context(), c.place, c.members[0].State().HeadObject))
+	}
+}
+
+// TestPruningKeepsTheLastCheckedBase has a stick that spoils each new base.
+func TestPruningKeepsTheLastCheckedBase(t *testing.T) {
+	for _, retention := range []int{1, 2} {
+		for _, restarts := range []bool{false, true} {
+			c := newTestCluster(t, 1)
+			m := c.members[0]
+			m.cfg.Retention = retention
+			good := c.put("a", "good")
+			c.ship()
+			c.place.onWrite = func(name string, data []byte) ([]byte, error) {
+				if strings.Contains(name, "_records_") {
+					return flipBit(data), nil
+				}
+				return data, nil
+			}
+			for day := range 5 {
+				c.now, m.unlistedAt = c.now.Add(25*time.Hour), time.Time{}
+				c.put("a", fmt.Sprint(day))
+				if restarts {
+					m.restart()
+				}
+				_ = m.shipAll() // it gives up after some bases
+				c.wantRestore(Target{Revision: good.rev}, good)
+			}
+			c.place.onWrite, m.unlistedAt = nil, time.Time{}
+			for range 2 {
+				c.now = c.now.Add(25 * time.Hour)
+				c.put("a", c.now.String())
+				c.ship()
+			}
+			if got := c.line().Summary().Generations; len(got) != retention {
+				t.Errorf("with a good stick: got %+v, want %d generations", got, retention)
+			}
+		}
 	}
 }

@@ -3,7 +3,9 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -62,6 +64,9 @@ func (w *lineWriter) startBase(ctx context.Context) error {
 		return fmt.Errorf("%s returns different data than was uploaded to it. Replace its disk, "+
 			"and restart this member", w.cfg.Place)
 	}
+	if w.isStoreDamaged() {
+		return fmt.Errorf("no full backup can be made: %w; see limpet doctor", w.storeDamage)
+	}
 	s, line, head, use := w.Shipper, w.line, w.head, w.folder
 	w.base = startJob(ctx, func(ctx context.Context, j *job) error {
 		if s.cfg.Alone() { // else another member may be writing them
@@ -72,6 +77,22 @@ func (w *lineWriter) startBase(ctx context.Context) error {
 	w.base.follows = head.id
 	w.locked(func() { w.state.SendsBase = true })
 	return nil
+}
+
+// isStoreDamaged reports whether a base would fail at the same damage of the database as the last one. It reads only
+// that row again. If no row is known, it allows an attempt each listEvery.
+func (w *lineWriter) isStoreDamaged() bool {
+	d := w.storeDamage
+	if d == nil || d.ID == 0 {
+		return d != nil && time.Since(w.storeDamagedAt) < listEvery
+	}
+	_, err := w.journal.RowsBackward(d.ID.Rev(), func(u *sqlstore.Update) error {
+		if u.Row.ID <= d.ID {
+			return io.EOF
+		}
+		return nil
+	})
+	return errors.As(err, &w.storeDamage)
 }
 
 // removeUnfinishedBases ignores errors: what stays is removed with its generation.
@@ -105,6 +126,8 @@ func (w *lineWriter) checkBase() error {
 	err := w.base.lastError()
 	if done {
 		w.stopBase()
+		w.storeDamage, _ = errors.AsType[*sqlstore.Damage](err)
+		w.storeDamagedAt = time.Now()
 	}
 	if done && err == nil {
 		w.unlisted, w.unlistedAt = w.unlisted+1, time.Now()
@@ -146,10 +169,10 @@ func (w *lineWriter) startPruning(ctx context.Context, generations []int) {
 	if w.pruning != nil && !wait.IsClosed(w.pruning.done) {
 		return
 	}
-	s, line := w.Shipper, w.line
+	s, line, checked := w.Shipper, w.line, w.olderChecks()
 	w.pruning = startJob(ctx, func(ctx context.Context, _ *job) (err error) {
 		for i := 0; i < len(generations) && err == nil; i++ {
-			err = s.removeGeneration(ctx, line, generations[i])
+			err = s.removeGeneration(ctx, line, generations[i], checked)
 		}
 		warning := ""
 		if err != nil && ctx.Err() == nil {
@@ -160,11 +183,16 @@ func (w *lineWriter) startPruning(ctx context.Context, generations []int) {
 	})
 }
 
-// removeGeneration removes the segments, the newest first, and then the bases (A3).
-func (s *Shipper) removeGeneration(ctx context.Context, line lineName, generation int) error {
+// removeGeneration removes the segments, the newest first, and then the bases (A3). It keeps a generation that has one
+// of the checked bases.
+func (s *Shipper) removeGeneration(ctx context.Context, line lineName, generation int, checked []objectID) error {
 	found, err := listObjects(ctx, s.cfg.Place, line, generation)
 	if err != nil {
 		return err
+	}
+	if slices.ContainsFunc(found.objects, func(o *object) bool { return slices.Contains(checked, o.id) }) {
+		s.keepsChecked.Store(true)
+		return nil
 	}
 	all := slices.Concat(found.objects, found.damaged) // an object that was written twice may be in two folders
 	slices.SortFunc(all, func(a, b *object) int { return cmp.Compare(a.number, b.number) })

@@ -40,6 +40,9 @@ type lineWriter struct {
 	// unlisted counts the bases that were shipped since a list last showed one; the newest at unlistedAt.
 	unlisted   int
 	unlistedAt time.Time
+	// storeDamage is the damage of the database at which the last base has failed, or nil.
+	storeDamage    *sqlstore.Damage
+	storeDamagedAt time.Time
 	// fullGeneration is a generation whose folder takes no more names; 0: none.
 	fullGeneration int
 	oldest         *object // the segment that the oldest base follows; nil: none is known

@@ -235,7 +235,7 @@ func TestVerifyDuringPruning(t *testing.T) {
 	c.put("a", "1")
 	c.ship()
 	l := c.line()
-	check(t, errors.Join(c.members[0].removeGeneration(t.Context(), l.name, 1), l.Verify(t.Context())))
+	check(t, errors.Join(c.members[0].removeGeneration(t.Context(), l.name, 1, nil), l.Verify(t.Context())))
 	if s := l.Summary(); len(s.Problems) > 0 || len(s.Generations) != 1 {
 		t.Errorf("got %+v", s)
 	}

@@ -118,6 +118,8 @@ type Shipper struct {
 	startRev atomic.Int64
 	// refusedAt is when the last upload has failed; nil if it, or a probe after it, has succeeded.
 	refusedAt atomic.Pointer[time.Time]
+	// keepsChecked means that a generation beyond the retention waits until a newer base has passed its check.
+	keepsChecked atomic.Bool
 
 	settingsDue       chan struct{} // of capacity 1
 	settingsForgotten atomic.Bool   // the place may have lost the settings

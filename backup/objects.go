@@ -97,7 +97,8 @@ func (f *folderObjects) change(ctx context.Context, name string, do func(path st
 	case errors.Is(err, ErrFolderFull):
 		return err
 	case isDiskFull(err):
-		return fmt.Errorf("the disk of %s is full: free some space, or lower --backup-retention", f.root)
+		return fmt.Errorf("the disk of %s is full: free some space, or lower --backup-retention. You may delete the "+
+			"cluster-ID directories of clusters that you no longer need; limpet backup list shows them", f.root)
 	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0, errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w: limpet's user must be able to write to %s; for a service, run install.sh with "+
 			"--backup; on NFS with root_squash, chown the directory to user ID %d on the NFS server",
