@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -63,7 +62,10 @@ func compress(out io.Writer, fill func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(fill(z), z.Close()) // Close repeats the error of a write
+	if err := fill(z); err != nil {
+		return err // a write that hangs may still use z, which has no goroutine to end
+	}
+	return z.Close()
 }
 
 // newDecompressor returns a reader of the uncompressed data. kind is a result of detectCompression.

@@ -30,7 +30,7 @@ type KeeperConfig struct {
 	DataDir   string
 
 	Source Source
-	// Image, if set, replaces Source for compressed snapshots. They are then written only once.
+	// Image, if set, replaces Source. A compressed snapshot is then written only once.
 	Image    InspectedImage
 	Position func() Position
 	Leading  func() bool
@@ -182,11 +182,7 @@ func (k *Keeper) probe(ctx context.Context, last Outcome) error {
 		if err := k.createFolder(); err != nil {
 			return nil, err
 		}
-		p, err := newPart(k.cfg.Dir.Path)
-		if err != nil {
-			return nil, err
-		}
-		return nil, p.remove()
+		return nil, k.cfg.Dir.tryWrite()
 	})
 	return err
 }

@@ -65,7 +65,7 @@ func (k *Keeper) take(ctx context.Context, use keyUse, unwanted string) (t *Take
 	if use.inFolder {
 		taking.Spool = k.cfg.DataDir // the check needs a file in clear (B4)
 	}
-	if k.cfg.Compress && k.cfg.Image != nil {
+	if k.cfg.Image != nil {
 		t, err = taking.stream(ctx, k.cfg.Image)
 	} else {
 		t, err = Take(ctx, taking)

@@ -2,16 +2,24 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/point"
+	"limpet/internal/wait"
+	"limpet/sqlstore"
 )
 
 // folderTimeout is how long the keeper waits for one step in its folder. Tests shorten it.
 var folderTimeout = time.Minute
+
+// syncTimeout is how long a slow disk may take to sync a snapshot.
+const syncTimeout = 10 * time.Minute
 
 // stopTimeout is how long a run gets to remove its incomplete files after it was canceled.
 const stopTimeout = 3 * time.Second
@@ -40,9 +48,14 @@ func (k *Keeper) runGuarded(ctx context.Context, onlyUpload bool) Outcome {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	source := &guardedSource{source: k.cfg.Source, dir: k.cfg.Dir, fail: cancel}
+	source := &guardedSource{source: k.cfg.Source, image: k.cfg.Image, dir: k.cfg.Dir, fail: cancel}
 	run := &Keeper{cfg: k.cfg, onlyUpload: onlyUpload}
 	run.cfg.Source = source.write
+	if k.cfg.Image != nil {
+		run.cfg.Image = source.writeImage
+	}
+	// Owner: this call; ends with ctx.
+	go k.watchFolder(ctx, cancel)
 	waiting, stopWaiting := context.WithCancel(context.Background())
 	defer stopWaiting()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(stopTimeout, stopWaiting) })()
@@ -54,6 +67,29 @@ func (k *Keeper) runGuarded(ctx context.Context, onlyUpload bool) Outcome {
 		return Outcome{Err: context.Cause(ctx)}
 	}
 	return o
+}
+
+// watchFolder ends a run whose folder hangs after the member's data was written, such as in a sync or a check. These
+// steps show no progress, and may take long. A probe may have to wait for the sync of a whole snapshot, too.
+func (k *Keeper) watchFolder(ctx context.Context, fail context.CancelCauseFunc) {
+	for wait.Sleep(ctx.Done(), time.Minute) {
+		limited, cancel := context.WithTimeout(ctx, syncTimeout)
+		_, err := onMount(limited, k.cfg.Dir.Path, func() (any, error) { return nil, k.cfg.Dir.tryWrite() })
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) {
+			fail(err)
+		}
+	}
+}
+
+// tryWrite writes one byte to the folder's disk.
+func (d Dir) tryWrite() error {
+	p, err := newPart(d.Path)
+	if err != nil {
+		return err
+	}
+	_, err = p.Write([]byte{0})
+	return errors.Join(err, point.Sync(p.File), p.remove())
 }
 
 // createFolder creates the keeper's folder if need be, but not on another disk than the one it was on.
@@ -73,6 +109,7 @@ func (k *Keeper) createFolder() error {
 // member's database, which would keep the member from stopping.
 type guardedSource struct {
 	source Source
+	image  InspectedImage
 	dir    Dir
 	fail   context.CancelCauseFunc // ends the run
 
@@ -80,13 +117,27 @@ type guardedSource struct {
 }
 
 func (g *guardedSource) write(ctx context.Context, size func(int64) error, w io.Writer) error {
+	return g.guard(ctx, g.source, size, w)
+}
+
+func (g *guardedSource) writeImage(
+	ctx context.Context, size func(int64) error, w io.Writer, record RecordFunc,
+) (summary *sqlstore.FileSummary, err error) {
+	err = g.guard(ctx, func(ctx context.Context, size func(int64) error, w io.Writer) (err error) {
+		summary, err = g.image(ctx, size, w, record)
+		return err
+	}, size, w)
+	return summary, err
+}
+
+func (g *guardedSource) guard(ctx context.Context, source Source, size func(int64) error, w io.Writer) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	out := &guardedWriter{ctx: ctx, source: g, w: w}
-	return g.source(ctx, func(n int64) error { return out.step(func() error { return size(n) }) }, out)
+	return source(ctx, func(n int64) error { return out.step(func() error { return size(n) }) }, out)
 }
 
 // guardedWriter makes each write with inTime. It lives for one call of a guardedSource.

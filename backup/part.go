@@ -70,6 +70,9 @@ func lockPart(f *os.File) (locked bool, err error) {
 	return err == nil && os.SameFile(info, current), err
 }
 
+// Write implements io.Writer.
+func (p *part) Write(data []byte) (int, error) { return point.Write(p.File, data) }
+
 // remove removes the file.
 func (p *part) remove() error { return errors.Join(point.Remove(p.Name()), p.Close()) }
 

@@ -15,15 +15,20 @@ type InspectedImage func(
 	ctx context.Context, size func(bytes int64) error, w io.Writer, record RecordFunc,
 ) (*sqlstore.FileSummary, error)
 
-// stream is Take with compression, for a database that its source checks. It writes only the compressed file, however
+// stream is Take for a database that its source checks. With Compress, it writes only the compressed file, however
 // little that saves. An uncompressed copy would wear a card several times as much.
 func (t *Taking) stream(ctx context.Context, image InspectedImage) (*Taken, error) {
 	file, err := newPart(t.Spool)
 	if err != nil {
 		return nil, err
 	}
-	c := &Contents{Compressed: "zstd", Hashed: true}
-	err = compress(file, func(w io.Writer) error { return t.writeImage(ctx, w, image, c) })
+	c := &Contents{Hashed: true}
+	if t.Compress {
+		c.Compressed = "zstd"
+		err = compress(file, func(w io.Writer) error { return t.writeImage(ctx, w, image, c) })
+	} else {
+		err = t.writeImage(ctx, file, image, c)
+	}
 	if err == nil {
 		c.Kept, err = file.Seek(0, io.SeekCurrent)
 	}

@@ -12,7 +12,12 @@ import (
 )
 
 func TestStreamedSnapshotIsWhatOpenFinds(t *testing.T) {
-	b, taking := newTestMember(t), Taking{Spool: t.TempDir()}
+	t.Run("compressed", func(t *testing.T) { wantWhatOpenFinds(t, Taking{Spool: t.TempDir(), Compress: true}) })
+	t.Run("plain", func(t *testing.T) { wantWhatOpenFinds(t, Taking{Spool: t.TempDir()}) })
+}
+
+func wantWhatOpenFinds(t *testing.T, taking Taking) {
+	b := newTestMember(t)
 	taken, err := taking.stream(t.Context(), b.InspectedImage)
 	check(t, err)
 	found, database, err := Open(t.Context(), taken.Path(), t.TempDir(), nil)

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
+	"limpet/wear"
 )
 
 const (
@@ -55,19 +57,20 @@ func (r *replica) snapshotParts(ctx context.Context) (parts []damage.Part) {
 		return []damage.Part{{Check: func(context.Context) error { return err }}}
 	}
 	own := backup.Series("", r.local.Hello().Name, r.clusterID())
-	for _, s := range all {
-		if !strings.HasSuffix(s.Series, own) {
-			continue
-		}
+	all = slices.DeleteFunc(all, func(s backup.Snapshot) bool { return !strings.HasSuffix(s.Series, own) })
+	for i, s := range all {
 		parts = append(parts, damage.Part{Files: []string{s.Location}, Check: func(ctx context.Context) error {
-			return r.checkSnapshot(ctx, folder, s)
+			return r.checkSnapshot(ctx, folder, s, i == len(all)-1)
 		}})
 	}
 	return parts
 }
 
-func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot) error {
+func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot, isNewest bool) error {
 	err := folder.Verify(ctx, s)
+	if err == nil && isNewest {
+		err = r.checkSnapshotRows(ctx, s)
+	}
 	if errors.Is(err, backup.ErrNoSnapshot) {
 		return nil // it was pruned meanwhile
 	}
@@ -75,4 +78,20 @@ func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup
 		r.damage.Found(s.Location, err)
 	}
 	return err
+}
+
+// checkSnapshotRows reads a snapshot as a restore does, and returns its damage. Its hash covers only what was written,
+// which may have been wrong already. An encrypted snapshot cannot be read, and a compressed one needs space.
+func (r *replica) checkSnapshotRows(ctx context.Context, s backup.Snapshot) error {
+	contents, database, err := backup.Open(ctx, s.Location, r.cfg.DataDir, nil)
+	switch {
+	case errors.Is(err, backup.ErrDamaged):
+		return err
+	case err != nil:
+		r.log.Info("only the hash of the newest snapshot was checked", "file", s.Location, "reason", err)
+		return nil
+	case contents.Compressed != "":
+		r.wear.Add(wear.Snapshots, contents.Bytes, 0)
+	}
+	return database.Close()
 }

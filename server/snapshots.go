@@ -29,8 +29,8 @@ func (r *replica) newSnapshotKeeper() (keeper *backup.Keeper, closeBucket func()
 		Schedule: schedule, Retention: o.Retention, Compress: o.Compress, Dir: settings.SnapshotDir(&r.cfg.Config),
 		PublicKey: r.backupPublicKey, DataDir: r.cfg.DataDir,
 		Series: func() string { return backup.Series(o.Name, r.local.Hello().Name, r.clusterID()) },
-		Source: backup.ImageSource(r.store.Image), Image: r.store.InspectedImage,
-		Wrote: func(bytes int64) { r.wear.Add(wear.Snapshots, bytes, snapshotSyncs) },
+		Image:  r.store.InspectedImage,
+		Wrote:  func(bytes int64) { r.wear.Add(wear.Snapshots, bytes, snapshotSyncs) },
 		Position: func() backup.Position {
 			return backup.Position{Revision: r.store.Rev(), Compacted: r.store.Floor(), Index: r.store.Applied()}
 		},

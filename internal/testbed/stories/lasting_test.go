@@ -15,6 +15,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/archive"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
@@ -106,7 +107,7 @@ var troubles = func() []trouble {
 // the written bytes of the whole process.
 func TestLastingTrouble(all *testing.T) {
 	linuxtest.Need(all, "/proc/self/io")
-	for _, tr := range troubles {
+	for _, tr := range slices.Concat(troubles, copyTroubles()) {
 		all.Run(tr.name, func(t *testing.T) {
 			if hasRaceDetector() || testtime.Size(true, false) && *troubleTime < time.Hour {
 				t.Skip("make stories runs all troubles")
@@ -131,12 +132,19 @@ func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
 	s := &lastingStory{story: newStory(t, network, tr.shape, 1), free: make(map[*board]*atomic.Int64)}
 	defer s.end()
 	s.serveWebhook()
+	if tr.shape == soleWithCopies {
+		s.useBackup(copyPeriod * 4 / 5) // no base falls on an edge of the healthy measurement
+		_, s.backup.PublicKey, _ = archive.NewKey()
+	}
 	s.configure = func(b *board) {
 		b.member.NotifyURL = "http://" + webhookIP + "/"
 		b.member.AutoCompactionRetention = retention.String()
 		b.member.Election = 4 * time.Second // heartbeats take most of the real time
 		// The simulated clock starts at the real time, so a snapshot at noon could fall into one of the measurements.
 		b.member.Snapshots.Schedule = "off"
+		if tr.shape == soleWithCopies {
+			b.member.Snapshots.Schedule = "@every " + copyPeriod.String()
+		}
 		if tr.hasLongLog {
 			b.member.MaxLogBytes = server.DefaultConfig().MaxLogBytes
 		}
@@ -152,7 +160,7 @@ func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
 	healthy := s.measure(window)
 
 	leader := s.leader()
-	s.victim = s.memberBoards()[slices.IndexFunc(s.memberBoards(), func(b *board) bool { return b != leader })]
+	s.victim = s.memberBoards()[max(slices.IndexFunc(s.memberBoards(), func(b *board) bool { return b != leader }), 0)]
 	s.step("begin: %s", tr.name)
 	tr.begin(s)
 	time.Sleep(*troubleTime - window)
@@ -172,6 +180,10 @@ func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
 		s.await(time.Minute, "a post", func() bool { return s.posts.Load() > posts })
 	}
 	s.endAllFaults()
+	if tr.shape == soleWithCopies {
+		s.endCopyTrouble(tr)
+		return
+	}
 	s.await(time.Minute, "all members to work", s.allWork)
 }
 
