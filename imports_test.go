@@ -46,7 +46,7 @@ var allowedImports = []importRule{
 		"testtime",
 	}},
 	{"cli/internal/copies", []string{
-		"internal/member/kubeservers",
+		"internal/member/kubeservers", "internal/member/sharedbackup",
 		"cli/internal/change", "internal/finding", "internal/wait", "server/datadir", "internal/site",
 		"archive", "backup", "cli/cmdline", "cli/connect", "cli/internal/backupplace", "cli/internal/k3s",
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
@@ -72,7 +72,7 @@ var allowedImports = []importRule{
 		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
 	}},
 	{"cli/internal/change", []string{
-		"cli/internal/canstop", "cli/internal/k3s", "internal/finding",
+		"cli/internal/canstop", "cli/internal/k3s", "internal/finding", "internal/member/sharedbackup",
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
 		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
 		"internal/localnet", "internal/othertoken", "internal/wait",
@@ -128,16 +128,17 @@ var allowedImports = []importRule{
 		"internal/kubelease", "internal/disks", "internal/memory", "internal/httpmemory", "internal/localnet",
 		"internal/finding", "internal/member/settings", "server/internal/offline", "internal/site",
 	}},
-	{"internal/member/sharedbackup", []string{
-		"backup", "internal/damage", "internal/member/settings", "internal/site", "safefile", "textfile", "txn",
-	}},
 	{"server/internal/offline", []string{
+		"internal/member/sharedbackup",
 		"archive", "backup", "cluster", "internal/damage", "internal/encryption", "internal/fileutil",
 		"internal/member/settings", "internal/wait", "migrate", "peer", "raftfsm", "safefile", "server/datadir",
 		"server/internal/salvage", "server/internal/startrev", "sqlstore", "trust", "txn", "witness", "witness/link",
 		"discovery", "internal/site",
 	}},
 	{"internal/bugreport", nil},
+	{"internal/member/sharedbackup", []string{
+		"backup", "internal/damage", "internal/member/settings", "internal/site", "safefile", "textfile", "txn",
+	}},
 	{"internal/member/settings", []string{
 		"internal/finding",
 		"api", "archive", "backup", "certs", "cluster", "discovery", "internal/autocompact", "internal/damage",

@@ -42,6 +42,8 @@ not become ready with new settings, they are rolled back. A new --data-dir moves
   --dry-run                     check the settings, print what would change, and change nothing
   --force                       accept another token, a --data-dir without this member's data, or
                                 --restore-from while the cluster runs on other machines
+  --user-id ID                  the ID for the service's new user; nodes that share a backup
+                                directory need the same one
 
 For disaster recovery, --restore-from rebuilds a node on a new disk. It restores the data and
 the settings, and from an encrypted backup also the token and the included files. Other flags
@@ -474,8 +476,13 @@ make_user() {
 	fi
 	uid=$(backup_owner "$1")
 	info "creating the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
-	# Boards with the same ID can share the folder of a later backup.
-	[ -z "$WITH_K3S" ] || cut -d : -f 3 /etc/passwd | grep -q -x 800 || uid=${uid:-800}
+	# Boards with the same ID can share the folder of a backup.
+	wanted=${USER_ID:-${WITH_K3S:+800}}
+	if ! cut -d : -f 3 /etc/passwd | grep -q -x "$wanted"; then
+		uid=${uid:-$wanted}
+	elif [ -n "$USER_ID" ]; then
+		warn "another user has the ID $USER_ID, so this node may be unable to write the backup: see limpet doctor"
+	fi
 	if command -v useradd >/dev/null 2>&1; then
 		# shellcheck disable=SC2086 # one word, or two
 		as_root useradd --system $group ${uid:+-u "$uid"} --comment 'limpet service' --no-create-home --home-dir "$DATA" --shell /usr/sbin/nologin "$SERVICE_USER"
@@ -570,6 +577,10 @@ set_own_flag() {
 	case "$2" in '' | --*) fatal "$1 needs a value; see install.sh --help" ;; esac
 	case "$1" in
 	--witness) INVITE=$2 ;;
+	--user-id)
+		case "$2" in *[!0-9]*) fatal "--user-id is \"$2\", want a number" ;; esac
+		USER_ID=$2
+		;;
 	--restore-from) RESTORE_FROM=$2 ;;
 	--restore-at | --restore-revision | --restore-cluster | --restore-member)
 		RESTORE_FLAGS="$RESTORE_FLAGS --${1#--restore-}=$(quoted "$2")"
@@ -991,7 +1002,7 @@ main() {
 		esac
 		ARGUMENTS="$ARGUMENTS $(quoted "$word")"
 	done
-	DRY_RUN='' IMAGE='' WITH_K3S='' DROPPED_TOKEN=''
+	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' DROPPED_TOKEN=''
 	RESTORE_FROM='' RESTORE_FLAGS='' TO_RESTORE=''
 	SKIP_ENABLE=$(switch SKIP_ENABLE)
 	SKIP_START=$(switch SKIP_START)
@@ -1017,8 +1028,8 @@ main() {
 		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
 		--image) IMAGE=true SKIP_START=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
-		--witness=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
-		--witness | --restore-* | --recovery-key-file) flag=$word ;;
+		--witness=* | --user-id=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
+		--witness | --user-id | --restore-* | --recovery-key-file) flag=$word ;;
 		--k3s) WITH_K3S=true ;;
 		*) set -- "$@" "$word" ;;
 		esac

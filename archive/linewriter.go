@@ -21,7 +21,7 @@ const (
 )
 
 var errNoOwnSettings = errors.New("a standalone member needs its own --backup setting to upload the backup: give it " +
-	"the flags that limpet backup flags prints, or run limpet backup end")
+	"the flags that limpet backup flags prints, or run limpet backup disable")
 
 // lineWriter adds to the line of a cluster. Only the goroutine of Shipper.Run uses it.
 type lineWriter struct {

@@ -42,6 +42,8 @@ type Settings struct {
 	AutoTLSSecret string            `json:"auto_tls_secret,omitempty"`
 	S3SecretKey   string            `json:"s3_secret_key,omitempty"` // if it is not in a file
 	Files         map[string][]byte `json:"files,omitempty"`         // that Flags name, by their absolute paths
+	// BackupValues has hashes of all values that the shared settings of the backup have had.
+	BackupValues string `json:"backup_values,omitempty"`
 
 	// These are set when the settings are read.
 	Member    uint64 `json:"-"`

@@ -38,6 +38,7 @@ const (
 	flushPath  = "/flush"
 	filesPath  = "/backup/files"
 	endPath    = "/backup/end"
+	offPath    = "/backup/disable"
 	sharePath  = "/backup/share"
 	acceptPath = "/backup/accept"
 
@@ -96,7 +97,8 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+sharePath, a.shareBackup)
-	mux.HandleFunc("POST "+endPath, a.action(a.endBackup))
+	mux.HandleFunc("POST "+endPath, a.backupAction((*continuousBackup).end))
+	mux.HandleFunc("POST "+offPath, a.backupAction((*continuousBackup).disable))
 	mux.HandleFunc("POST "+acceptPath, a.action(a.acceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)
 	a.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
@@ -245,9 +247,12 @@ func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
 	})(w, r)
 }
 
-func (a *adminServer) endBackup(ctx context.Context) error {
-	if s := a.built.caughtUp(); s != nil {
-		return s.backup.end(ctx)
-	}
-	return errInNoCluster
+// backupAction is action for a change of the backup.
+func (a *adminServer) backupAction(do func(*continuousBackup, context.Context) error) http.HandlerFunc {
+	return a.action(func(ctx context.Context) error {
+		if s := a.built.caughtUp(); s != nil {
+			return do(s.backup, ctx)
+		}
+		return errInNoCluster
+	})
 }

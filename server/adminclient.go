@@ -116,6 +116,12 @@ func (a *Admin) EndBackup(ctx context.Context) error {
 	return err
 }
 
+// DisableBackup ends the continuous backup, also on members that have --backup. They follow within seconds.
+func (a *Admin) DisableBackup(ctx context.Context) error {
+	_, err := a.send(ctx, http.MethodPost, offPath)
+	return err
+}
+
 // AcceptData ends the findings data-older and second-writer of the member.
 func (a *Admin) AcceptData(ctx context.Context) error {
 	_, err := a.send(ctx, http.MethodPost, acceptPath)

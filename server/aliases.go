@@ -326,6 +326,8 @@ type Restored = offline.Restored
 //	    Earlier *Earlier
 //	    // AutoTLSSecret, if set, is the secret from which a member without a token makes the certificates of --auto-tls.
 //	    AutoTLSSecret string
+//	    // BackupValues is that of the restored archive.Settings. A changed flag does not bring these values back.
+//	    BackupValues string
 //	    // From is the cluster that the new one replaces, as archive.Line.Cluster spells it; may be empty.
 //	    From string
 //	    // Site has what the caller knows about the origin of the new cluster. Restore adds what the database says.

@@ -31,6 +31,7 @@ type continuousBackup struct {
 	running      atomic.Pointer[runningBackup] // nil: there is no backup
 	own          sharedbackup.Settings
 	lacksAnswers atomic.Bool // a member has not told its shared settings
+	isInformed   atomic.Bool // since the start, another member has told them, or the owner has given an order
 
 	sharedMu point.Mutex // held while the replica's shared settings change; guards isSaved
 	isSaved  bool
@@ -56,8 +57,8 @@ func (b *continuousBackup) start(ctx context.Context) (err error) {
 	b.metrics.WatchBackup(b.state)
 	stored := sharedbackup.Load(&b.cfg.Config)
 	b.own, b.isSaved = sharedbackup.OwnSettings(&b.cfg.Config), true
-	if stored.Number == 0 {
-		stored.Own = b.own
+	if stored.Number == 0 || b.isRehearsalWith(stored) {
+		stored = sharedbackup.State{Own: b.own}
 		_ = stored.Save(&b.cfg.Config) // Load ignores a file that stays
 	}
 	b.shared.Store(&stored)

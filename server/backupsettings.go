@@ -56,6 +56,9 @@ func (b *continuousBackup) settings(o backupPlan) func() archive.Settings {
 		if o.PublicKey == "" {
 			return now
 		}
+		if shared := b.shared.Load(); shared.Number != 0 {
+			now.BackupValues = string(shared.Retired.Add(shared.Settings))
+		}
 		for _, path := range b.cfg.Given.Files {
 			if data, ok := readRegularFile(path); ok {
 				files[path] = data

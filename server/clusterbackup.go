@@ -39,10 +39,15 @@ type backupPlan struct {
 }
 
 func (b *continuousBackup) plan() (p backupPlan) {
-	shared, members := b.shared.Load().Edit(b.own), b.node.Membership()
+	stored, members := b.shared.Load(), b.node.Membership()
+	shared := stored.Edit(b.own)
+	mayHaveMissedOrder := !b.isInformed.Load() && len(members.Boards()) > 1 && shared.Number > 1
+	if mayHaveMissedOrder && shared.Number == stored.Number {
+		shared.Settings = shared.AsRemembered(members.Backup)
+	}
 	p.Backup, p.keys = shared.Resolve(&b.cfg.Config)
 	p.fromCluster = shared.Place != "" && shared.Place != b.own.Place && len(members.Boards()) > 1
-	if p.Place == "" && members.Backup != nil {
+	if p.Place == "" && members.Backup != nil && !shared.IsDisabled() {
 		p.Backup, p.isRemembered, p.fromCluster = settings.BackupOfRecord(members.Backup), true, true
 		p.PublicKey = cmp.Or(shared.Key(b.own.PublicKey), p.PublicKey) // a member with a key ships nothing in clear
 	}
@@ -86,10 +91,13 @@ func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop fun
 // different flags do not take turns. It never drops the key of a place. New shared settings are reported also if only
 // their secret has changed, so that the others ask for them.
 func (b *continuousBackup) reportSettings(ctx context.Context, p backupPlan, mayReplace, isNew bool) (err error) {
-	if p.Place == "" || p.isRemembered {
-		return nil
-	}
 	own, known := settings.RecordOfBackup(p.Backup, p.keys), b.node.Membership().Backup
+	if p.Place == "" && known != nil && isNew { // this member may have reported it before it heard of its end
+		_, err = b.node.Propose(ctx, &txn.Backup{})
+	}
+	if p.Place == "" || p.isRemembered {
+		return err
+	}
 	dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
 	replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
 	if known == nil || replaces || isNew {
@@ -139,11 +147,10 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		}
 	}
 	if len(owners) > 0 {
-		return fmt.Errorf("the backup continues, since --backup is set on %s: on each of these members, run "+
-			"limpet config set --unset backup --unset backup-include, and restart limpet. Then run this command again",
+		return fmt.Errorf("the backup continues, since --backup is set on %s: run limpet backup disable instead",
 			strings.Join(owners, ", "))
 	}
-	if b.node.Membership().Backup == nil {
+	if b.node.Membership().Backup == nil && !b.shared.Load().IsDisabled() {
 		return errors.New("this cluster has no continuous backup")
 	}
 	if b.shared.Load().Number != 0 {
@@ -153,5 +160,33 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		}
 	}
 	_, err := b.node.Propose(ctx, &txn.Backup{})
+	return err
+}
+
+// disable ends the backup on all members, whatever their flags say.
+func (b *continuousBackup) disable(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
+	defer cancel()
+	if err := b.node.ReadIndex(ctx); err != nil {
+		return fmt.Errorf("the cluster has no quorum, so nothing was changed: %w", err)
+	}
+	known, others := b.node.Membership().Backup, b.others(ctx)
+	if known == nil && b.report() == nil {
+		return nil
+	}
+	err := b.updateShared(ctx, func(s sharedbackup.State) sharedbackup.State {
+		for _, other := range others { // without shared settings, each may have its own place
+			s.Retired = s.Retired.Add(sharedbackup.At(other.FullPlace))
+		}
+		if s.Place == "" {
+			s.Backup = *cmp.Or(known, &b.own.Backup)
+		}
+		return s.With(s.Disabled())
+	})
+	if err != nil {
+		return err
+	}
+	defer wait.Signal(b.membersChanged)
+	_, err = b.node.Propose(ctx, &txn.Backup{})
 	return err
 }

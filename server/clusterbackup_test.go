@@ -98,7 +98,7 @@ func testSoleMemberWithoutTheSetting(t *testing.T) {
 	m.stop()
 	m = start(t, cfg)
 	m.put("a", "1")
-	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "limpet backup end") })
+	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "backup disable") })
 	warnings := m.local.Report(t.Context()).BackupWarnings()
 	if st := m.backup.state(); st.Objects > 0 || st.LagMs == 0 || !strings.Contains(warnings[0], "has stopped") {
 		t.Errorf("got %+v and %q, want no object, a lag and a warning", st, warnings)

@@ -16,6 +16,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
@@ -43,7 +44,7 @@ func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	place, err := backup.OpenObjects(p.cfg.Backup.Place, p.cfg.Snapshots.S3)
+	place, err := backup.OpenObjects(sharedbackup.Place(&p.cfg))
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objec
 			return false
 		}
 		checked = time.Now()
-		place, err := backup.OpenObjects(p.cfg.Backup.Place, p.cfg.Snapshots.S3)
+		place, err := backup.OpenObjects(sharedbackup.Place(&p.cfg))
 		if err != nil {
 			return false
 		}

@@ -37,7 +37,7 @@ func (b *builtServices) serveSharedBackup(context.Context, *wrapperspb.BytesValu
 		isPrivate = isPrivate && !s.replica.local.Plain(m.ID, "")
 	}
 	if !isPrivate {
-		shared.Bucket = sharedbackup.Bucket{}
+		shared = shared.WithoutSecrets()
 	}
 	data, err := json.Marshal(shared)
 	return wrapperspb.Bytes(data), err
@@ -57,36 +57,64 @@ func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedb
 	defer b.sharedMu.Unlock()
 	old, id := *b.shared.Load(), site.ID(b.clusterID())
 	next := old
-	for _, other := range answers {
+	if b.isRehearsalWith(old) {
+		next = sharedbackup.State{Own: b.own}
+	}
+	if known := b.node.Membership().Backup; known != nil && next.Number == 0 { // the first order replaces it
+		next.Retired = next.Retired.Add(sharedbackup.Settings{Backup: *known})
+	}
+	byNumber := func(a, b *sharedbackup.Shared) int { return cmp.Compare(a.Number, b.Number) }
+	for _, other := range slices.SortedFunc(maps.Values(answers), byNumber) {
 		next = next.Follow(*other, id)
 	}
 	// Without an answer, a changed flag could bring outdated values of the other settings back.
 	if len(answers) > 0 || len(others) == 0 || change != nil {
+		b.warnOfRetiredFlags(next)
 		next = next.Edit(b.own)
+		defer b.isInformed.Store(true)
 	}
 	b.lacksAnswers.Store(len(answers) < len(others))
 	if change != nil {
 		next = change(next)
 	}
 	// A new card has only the flags of limpet backup enable.
-	wasEnabled := b.cfg.K3s || slices.Contains(b.own.Include, kubeservers.K3sSettingsFolder)
+	past := sharedbackup.Retired(b.cfg.Identity.BackupValues)
+	wasEnabled := past != "" || b.cfg.K3s || slices.Contains(b.own.Include, kubeservers.K3sSettingsFolder)
 	isRestored := len(others) == 0 && b.cfg.Identity.Fresh
 	if next.Number == 0 && b.own.Place != "" && wasEnabled && isRestored {
+		next.Retired = past
 		next = next.With(b.own)
 	}
 	if change != nil || len(others) == 0 { // a restored member keeps its backup; one that joins follows
 		next.Cluster = id
 	}
-	if next.Number == 0 || b.isSaved && reflect.DeepEqual(next, old) {
-		return nil
+	var err error
+	isChanged := !b.isSaved || !reflect.DeepEqual(next, old)
+	if isChanged && next.Number+old.Number != 0 {
+		err = next.Save(&b.cfg.Config)
+		b.isSaved = err == nil
 	}
-	err := next.Save(&b.cfg.Config)
-	b.isSaved = err == nil
-	b.shared.Store(&next)
+	if err == nil || change == nil { // a restart would undo an order that is not stored
+		b.shared.Store(&next)
+	}
 	if err != nil {
 		return fmt.Errorf("store the backup settings of the cluster: %w", err)
 	}
 	return nil
+}
+
+// isRehearsalWith reports whether the member is a declared rehearsal, and s is left from its time in the real cluster.
+func (b *continuousBackup) isRehearsalWith(s sharedbackup.State) bool {
+	id := b.dir.Identity()
+	return id.Site.IsTrial && !id.Site.IsGuessed && b.own.Place == "" && s.Cluster != site.ID(id.Cluster())
+}
+
+// warnOfRetiredFlags logs a change of flags that Edit ignores.
+func (b *continuousBackup) warnOfRetiredFlags(s sharedbackup.State) {
+	if flags := s.Retired.In(b.own); s.Number != 0 && flags != nil && !reflect.DeepEqual(s.Own, b.own) {
+		b.log.Warn("the cluster has replaced the values of these flags; only limpet backup enable, or "+
+			"limpet config set --restart, brings them back", "flags", strings.Join(flags, ","))
+	}
 }
 
 // shareBackup implements Admin.ShareBackup.
@@ -101,7 +129,7 @@ func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
 			if flags == nil {
 				return state.With(s.backup.own)
 			}
-			return state.Forget(flags).Edit(s.backup.own)
+			return state.Order(s.backup.own, flags)
 		})
 	})(w, r)
 }
@@ -126,9 +154,5 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 		h.Findings = append(h.Findings, finding.BackupFlagsUnused.Run(finding.EnableBackup(p.Place)).Finding)
 	}
 	h.SharesBackup = shared.Place != ""
-	h.Settings = maps.Clone(h.Settings)
-	h.Settings["backup-public-key"] = "(none)"
-	if p.PublicKey != "" { // with the whole key, a backup can be forged
-		h.Settings["backup-public-key"] = "age1…" + p.PublicKey[max(0, len(p.PublicKey)-8):]
-	}
+	h.SetBackupKey(p.PublicKey)
 }

@@ -336,7 +336,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'No member of {{ $labels.job }} can upload the continuous backup'
-          description: limpet status has the reason for each member. If the backup is no longer wanted, see limpet backup end --help.
+          description: limpet status has the reason for each member. If the backup is no longer wanted, run limpet backup disable.
 
       # The board's clock has set the time of the check. That is 0 until the first one, which the two hours allow for.
       - alert: LimpetBackupNotChecked

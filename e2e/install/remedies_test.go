@@ -125,7 +125,7 @@ func TestRemediesOfCopies(t *testing.T) {
 	a.Must("limpet put a 1")
 	a.waitOutput("limpet backup status", "up to date")
 	b.typeLine("sh install.sh --restore-from " + backupFolder + " --backup=")
-	b.endFinding("rehearsal", backupFolder+"-2")
+	b.endFinding("rehearsal", "")
 	b.Must("limpet-uninstall.sh --force --delete-snapshots")
 
 	a.Must("systemctl stop limpet && tar -cf /mnt/nas/card.tar /etc/limpet /var/lib/limpet*")

@@ -133,8 +133,8 @@ var (
 	StrayMember = declare("stray-member", Members, Warning)
 	Neighbour   = declare("neighbour", Members, Note)
 	Rehearsal   = declare("rehearsal", Members, Note).
-			Advise("To use it in production, shut down the real cluster, and then enable a backup:").
-			Run("limpet backup enable PLACE")
+			Advise("To use it in production, shut down the real cluster, and then run:").
+			Run("limpet member keep")
 	NotCatchingUp = declare("not-catching-up", Members, Warning).
 			Advise("Check that member's network link and disk, or reduce the write load. " +
 			"To see what is written, run:").Run("limpet wear")

@@ -58,6 +58,9 @@ type Identity struct {
 	InitialToken string `json:"initial_token,omitempty"`
 	Created      string `json:"created"`
 
+	// BackupValues is that of the archive.Settings from which the member was restored. Its first start uses it.
+	BackupValues string `json:"backup_values,omitempty"`
+
 	Backup Lineage    `json:"backup,omitzero"`
 	Site   site.State `json:"site,omitzero"`
 }

@@ -168,7 +168,11 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 	c.say("\n    %sLIMPET_TOKEN=%s %s %s\n", installer("PIPE"), token, installer("SCRIPT"), flags)
 }
 
-// nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have.
+// k3sUserID is the ID that install.sh --k3s gives to the service's user.
+const k3sUserID = 800
+
+// nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have. They
+// have no backup settings: the board gets those from its cluster, and a line may be run again after they have changed.
 func (c installation) nextBoardFlags() (flags string, boards int) {
 	flags, boards = "--join "+program.ShellWord(c.joinAddress()), 3
 	keys := []string{"witness-address", "cluster-name", "quota-backend-bytes"}
@@ -179,20 +183,19 @@ func (c installation) nextBoardFlags() (flags string, boards int) {
 			flags += " --expect-witness"
 		}
 	}
-	if filepath.IsAbs(c.Value("backup")) { // only then does the next board's user get the ID that owns the directory
-		keys = append(keys, "backup", "backup-public-key", "backup-include", "backup-interval", "backup-generation",
-			"backup-retention")
-	}
 	stored := c.Flags()
-	if c.old.K3s { // that board finds the files of its own k3s, and must not read what only the cluster names
-		stored["backup-include"] = strings.Join(k3s.Installed().OtherPaths(c.old.Backup.Include), ",")
-	}
 	for _, key := range keys {
 		if stored[key] != "" {
 			flags += " --" + key + " " + program.ShellWord(stored[key])
 		}
 	}
-	if installer("K3S") != "" || c.old.K3s {
+	hasK3s := installer("K3S") != "" || c.old.K3s
+	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
+		if isDefault := hasK3s && c.Owner.UID == k3sUserID; !isDefault { // all boards write to that directory
+			flags += " --user-id " + strconv.Itoa(c.Owner.UID)
+		}
+	}
+	if hasK3s {
 		flags += " --k3s"
 	}
 	return flags, boards
@@ -201,7 +204,7 @@ func (c installation) nextBoardFlags() (flags string, boards int) {
 // JoinFlags returns the flags of install.sh for a board that joins the running k3s cluster with the report r.
 func (c *Change) JoinFlags(r *cluster.Report) string {
 	c.old.BootstrapExpect, c.old.K3s = 0, true
-	c.SetAll(server.ClusterBackupFlags(r))
+	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
 	flags, _ := installation{c}.nextBoardFlags()
 	return flags
 }

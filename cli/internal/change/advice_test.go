@@ -13,6 +13,7 @@ import (
 	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
 	"limpet/internal/testbed/golden"
+	"limpet/safefile"
 )
 
 // installed returns an installation with these settings, a line each, and with the token SECRET. Lines with = are
@@ -66,10 +67,11 @@ func TestNextBoardFlags(t *testing.T) {
 		"bootstrap-expect: 2; expect-witness: true":   "--bootstrap-expect 2 --expect-witness",
 		"bootstrap-expect: 2; expect-witness: false":  "--bootstrap-expect 2",
 		"cluster-name: berlin; witness-address: w":    "--join HOST --witness-address w --cluster-name berlin",
-		"backup: /mnt/my nas; backup-interval: 5s":    "--join HOST --backup '/mnt/my nas' --backup-interval 5s",
+		"backup: /mnt/my nas; backup-interval: 5s":    "--join HOST --user-id 998",
 		"backup: s3://bucket/a; backup-interval: 10s": "--join HOST",
 	} {
 		c, _ := installed(t, strings.Split(lines, "; ")...)
+		c.Owner = &safefile.Owner{UID: 998}
 		if got, _ := c.nextBoardFlags(); withoutHost(got) != want {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}

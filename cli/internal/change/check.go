@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"limpet/backup"
 	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
@@ -66,12 +65,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	if !c.isInstalled(o) {
 		return c.checkDataStays(o)
 	}
-	keys := next.Snapshots.S3
-	isNewBucket := backup.IsBucket(next.Backup.Place) && slices.Contains(c.named, "backup")
-	if isNewBucket && keys.AccessKey+keys.CredentialsFile == "" {
-		c.warn("the service cannot see your AWS_ variables. To store a bucket's credentials for it, " +
-			"run limpet backup enable")
-	}
+	c.warnOfBackup(o)
 	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}

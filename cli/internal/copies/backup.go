@@ -26,6 +26,7 @@ import (
 func BackupCommand() *cli.Command {
 	commands := cmdline.AllCancelOnSignal(
 		backupEnableCommand(),
+		backupDisableCommand(),
 		backupStatusCommand(),
 		backupFlagsCommand(),
 		&cli.Command{
@@ -38,8 +39,10 @@ func BackupCommand() *cli.Command {
 			Description: "Checks the hash of each object, and restores the newest state into a temporary file. It\n" +
 				"lists the included files, and the revisions that need another key. If the recovery key is\n" +
 				"not given, it checks only the hashes of an encrypted backup. It exits with 1 if anything\n" +
-				"is corrupt or missing.",
-			Flags: append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag()), Action: verifyBackup,
+				"is corrupt or missing. On a member, it checks that member's cluster, and fails for a\n" +
+				"destination that the cluster has left. --cluster checks any cluster in any destination.",
+			Flags:  append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag(), connect.DataDirFlag()),
+			Action: verifyBackup,
 		},
 		&cli.Command{
 			Name: "key", Usage: "generate the keys for an encrypted backup",
@@ -72,10 +75,10 @@ func BackupCommand() *cli.Command {
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
 		},
 		&cli.Command{
-			Name: "end", Usage: "disable the cluster's continuous backup",
-			Description: "A cluster remembers its backup settings. It continues the backup, or warns that the\n" +
-				"backup has stopped. To end the backup, remove --backup from all members and restart them. Then\n" +
-				"run this command on one node, as root. Nothing is deleted from the backup destination.",
+			Name: "end", Usage: "make the cluster forget its backup and the backup's key",
+			Description: "To turn the backup off, use limpet backup disable. Unlike that command, this one also ends the\n" +
+				"encryption. First remove --backup and --backup-public-key from all members, and restart them.\n" +
+				"Then run this command on one node, as root. Nothing is deleted from the backup destination.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,
 		},
 	)

@@ -28,6 +28,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
 	"limpet/server"
 )
@@ -42,12 +43,13 @@ func backupEnableCommand() *cli.Command {
 		Description: "PLACE is the backup destination: a directory or a bucket. The command tests it, prints a new\n" +
 			"recovery key, restarts the installed member, and tests a restore into a temporary file. Run\n" +
 			"the command once, on any node. All members, including those that join later, get the same\n" +
-			"settings. If the cluster already has a key, that key is kept. You can safely repeat the\n" +
-			"command.\n\n" +
+			"settings. If the cluster already has a key, that key is kept. A backup in another destination\n" +
+			"ends. If nothing changes, the command only tests the backup, and restarts nothing.\n\n" +
 			"    sudo limpet backup enable /mnt/nas/limpet\n" +
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
 			"The command stores a bucket's credentials for the service. It reads them from the flags, AWS_\n" +
-			"variables or root's ~/.aws/credentials. If it finds none, it prompts for them.",
+			"variables or root's ~/.aws/credentials. If it finds none, it prompts for them.\n\n" +
+			"Without a service, give --data-dir. All members then use the backup flags of that member.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "place", Usage: "the `PLACE`, instead of the argument"},
 			&cli.StringFlag{Name: "out", Aliases: []string{"key-out"}, TakesFile: true,
@@ -58,11 +60,15 @@ func backupEnableCommand() *cli.Command {
 				Usage: "encrypt with this public key from limpet backup key; the command then skips the test restore"},
 			&cli.StringFlag{Name: "backup-include", Usage: "extra files and directories to back up, comma-separated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
+			&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member that runs without a service"},
 			cmdline.TempFlag(), printer.OutputFlag(),
 		}, serverflags.S3KeyFlags()...),
 		Action: withArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
 			if args[0] == "" {
 				return errors.New("PLACE is empty: give a directory, or s3://bucket/prefix")
+			}
+			if c.IsSet("data-dir") {
+				return shareOwnFlags(c, args[0])
 			}
 			e := &backupEnabler{c: c, out: c.App.Writer, place: args[0]}
 			if c.String("output") == "json" {
@@ -71,6 +77,29 @@ func backupEnableCommand() *cli.Command {
 			return e.run()
 		}),
 	}
+}
+
+// shareOwnFlags orders a cluster to use the backup flags of a member, whose settings this command cannot change.
+func shareOwnFlags(c *cli.Context, place string) error {
+	for _, f := range c.Command.Flags {
+		name := f.Names()[0]
+		if cmdline.IsOnCommandLine(c, name) && !slices.Contains([]string{"data-dir", "place", "output"}, name) {
+			return fmt.Errorf("with --data-dir, the member's own flags count: omit --%s", name)
+		}
+	}
+	admin := server.AdminOf(c.String("data-dir"))
+	running, err := admin.Settings(c.Context)
+	if err != nil {
+		return err
+	}
+	if backup.FullPlace(running.Flags["backup"], backup.S3{}) != backup.FullPlace(place, backup.S3{}) {
+		return fmt.Errorf("first restart the member with --backup %s", finding.Quote(place))
+	}
+	if err := admin.ShareBackup(c.Context); err != nil {
+		return err
+	}
+	return program.PrintResult(c, backupList{place, []backupCluster{}},
+		"all members now use the backup in %s, and no other; limpet backup verify tests it\n", place)
 }
 
 // backupEnabler is a run of limpet backup enable.
@@ -85,6 +114,7 @@ type backupEnabler struct {
 	report *cluster.Report // the latest one
 
 	place   string
+	store   backup.S3
 	objects backup.Objects
 	files   archive.Bundle
 
@@ -99,10 +129,7 @@ func (e *backupEnabler) run() error {
 			e.objects.Close()
 		}
 	}()
-	options := change.Options{Restart: true, Force: e.c.Bool("force")}
-	check := func() error { return e.change.TryBackup(e.c.Context, options) }
-	apply := func() error { return e.change.Apply(e.c.Context, options) }
-	for _, step := range []func() error{e.begin, e.chooseKey, e.includeFiles, e.openPlace, check, e.handOutKey, apply} {
+	for _, step := range []func() error{e.begin, e.chooseKey, e.includeFiles, e.openPlace, e.apply} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -131,6 +158,57 @@ func (e *backupEnabler) run() error {
 	return program.PrintResult(e.c, backupList{e.place, []backupCluster{proof}}, "backup in %s: enabled\n", e.place)
 }
 
+// apply gives the member its flags, and orders the cluster to use them. It restarts the member only for a change, or
+// if the member's backup fails.
+func (e *backupEnabler) apply() error {
+	var own cluster.MemberReport
+	ending := map[string]bool{}
+	for _, m := range e.report.Members {
+		if m.ID == e.report.Member {
+			own = m
+		}
+		// Package change warns of the end of shared settings.
+		if m.Backup != nil && m.Backup.FullPlace != e.place && m.Health != nil && !m.Health.SharesBackup {
+			ending[m.Backup.Place] = true
+		}
+	}
+	isInUse := own.Backup != nil && own.Backup.FullPlace == e.place && own.Backup.Error+own.Backup.Warning == ""
+	if isInUse && e.needsNoFlags() {
+		return nil
+	}
+	if works := isInUse || own.Backup == nil; !works || !e.change.IsBackupInEffect() {
+		options := change.Options{Restart: true, Force: e.c.Bool("force")}
+		if err := e.change.TryBackup(e.c.Context, options); err != nil {
+			return err
+		}
+		for place := range ending {
+			printFact(e.out, "warning", change.EndsBackupText, printer.Printable(place))
+		}
+		if err := e.handOutKey(); err != nil {
+			return err
+		}
+		if err := e.change.Apply(e.c.Context, options); err != nil {
+			return err
+		}
+	}
+	if err := server.AdminOf(e.old.DataDir).ShareBackup(e.c.Context); err != nil {
+		return fmt.Errorf("the other members may lack the new settings: %w. Keep the recovery key, "+
+			"and run this command again", err)
+	}
+	return nil
+}
+
+// needsNoFlags reports whether the member has all that the command asks for from its cluster. A member for k3s finds
+// the files to include by itself.
+func (e *backupEnabler) needsNoFlags() bool {
+	next := e.old
+	next.Backup.Place, next.Snapshots.S3 = e.place, e.store
+	shared := sharedbackup.Stored(&e.old, e.change.Service.Config)
+	hasFiles := e.old.K3s && !e.c.IsSet("backup-include")
+	return hasFiles && shared.Own.Place+shared.Own.PublicKey == "" && shared.PublicKey == e.publicKey &&
+		shared.Bucket == sharedbackup.OwnSettings(&next).Bucket && !e.c.IsSet("s3-timeout")
+}
+
 // begin reads the settings, and asks the cluster for those that it remembers.
 func (e *backupEnabler) begin() (err error) {
 	file := cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
@@ -151,10 +229,11 @@ func (e *backupEnabler) begin() (err error) {
 	// A board with a shorter retention would remove what the others keep.
 	for _, name := range []string{"backup-interval", "backup-generation", "backup-retention"} {
 		// A value in the file that the member does not use has been replaced by the cluster's.
-		if inUse := settings.BackupFlags(e.old.Backup)[name]; inUse != settings.BackupFlags(inFile.Backup)[name] {
+		inUse := settings.BackupFlags(e.old.Backup)[name]
+		if inUse != settings.BackupFlags(inFile.Backup)[name] {
 			e.change.Unset(name)
 		}
-		if value := server.ClusterBackupFlags(e.report)[name]; value != "" && e.change.Value(name) == "" {
+		if value := cmp.Or(server.ClusterBackupFlags(e.report)[name], inUse); value != "" && e.change.Value(name) == "" {
 			e.change.Set(name, value)
 		}
 	}
@@ -184,9 +263,6 @@ func (e *backupEnabler) includeFiles() error {
 
 // prove sends the files, and reads the backup from this board.
 func (e *backupEnabler) prove() (proof backupCluster, _ error) {
-	if err := server.AdminOf(e.old.DataDir).ShareBackup(e.c.Context); err != nil {
-		return proof, err
-	}
 	name, err := e.awaitBase()
 	if err != nil {
 		return proof, err
@@ -227,6 +303,7 @@ func (e *backupEnabler) awaitBase() (line string, _ error) {
 		for _, m := range report.Members {
 			switch b := m.Backup; {
 			case b == nil || b.FullPlace != e.place:
+			case m.Health != nil && !m.Health.MayUseBackupKey(e.publicKey): // it has not heard of the order yet
 			case b.Shipping && b.Revision > 0 && !b.SendsBase:
 				return b.Line, nil
 			case b.Error != "":

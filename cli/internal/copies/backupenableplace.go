@@ -24,7 +24,7 @@ func (e *backupEnabler) openPlace() error {
 	if e.objects, err = backup.OpenObjects(e.place, store); err != nil {
 		return err
 	}
-	e.place = backup.FullPlace(e.place, store)
+	e.place, e.store = backup.FullPlace(e.place, store), store
 	e.change.Set("backup", e.place)
 	isBucket := backup.IsBucket(e.place)
 	if isBucket && member.Given() && !member.SameStore(store) {
@@ -53,7 +53,7 @@ func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err e
 		_ = e.c.Set("s3-endpoint", endpoint) // the flag takes any text
 	}
 	if os.Getenv("AWS_ACCESS_KEY_ID") != "" {
-		member.AccessKey, member.SecretKeyFile, member.CredentialsFile = "", "", ""
+		member.AccessKey, member.SecretKey, member.SecretKeyFile, member.CredentialsFile = "", "", "", ""
 	}
 	store, err = backupplace.BucketSettings(e.c, member, e.place)
 	if err = cmp.Or(err, backup.CheckPlace(e.place, store)); err != nil {

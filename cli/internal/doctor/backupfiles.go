@@ -23,9 +23,11 @@ func (e *examination) checkBackupFiles() {
 		info, _ := os.Stat(path)
 		return os.SameFile(info, token)
 	}
-	// Other boards have the data, or the user is already warned that nothing has it.
+	// Other boards have the data, or the user is already warned that nothing has it. A rehearsal needs no backup.
 	needsNoToken := slices.ContainsFunc(e.findings, func(f finding.Finding) bool {
-		return finding.NoBackup.Matches(f) && (len(e.report.Members) > 1 || f.Level == finding.Warning)
+		isCovered := len(e.report.Members) > 1 || f.Level == finding.Warning
+		lacksBackup := finding.NoBackup.Matches(f) && isCovered
+		return lacksBackup || finding.Rehearsal.Matches(f)
 	})
 	files, ok := e.sendBackupFiles()
 	switch {

@@ -178,7 +178,9 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 		return err
 	}
 	named := append(c.LocalFlagNames(), c.StringSlice("unset")...)
-	isAboutBackup := slices.ContainsFunc(named, func(name string) bool { return strings.HasPrefix(name, "backup") })
+	isAboutBackup := slices.ContainsFunc(named, func(name string) bool {
+		return strings.HasPrefix(name, "backup") || strings.HasPrefix(name, "s3-")
+	})
 	if cfg := memberConfig(file); cfg != nil && isAboutBackup && o.Restart && !o.DryRun && !o.ByInstaller {
 		// The cluster may have another value, although the file has not changed. A member that waits has no cluster.
 		_ = server.AdminOf(cfg.DataDir).ShareBackup(ctx, named...)

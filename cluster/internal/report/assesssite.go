@@ -15,7 +15,8 @@ func AddSite(r *Report, sight *site.Sight, flag string) {
 	r.OtherClusters = sight.Others
 	r.isDeclaredRehearsal = own.IsRehearsal && !own.IsGuessed
 	if r.isDeclaredRehearsal {
-		r.add(finding.Rehearsal.About(r.Name, r.Name+" is a rehearsal of a restore. The real cluster ignores it."))
+		kind := finding.Rehearsal.Run("limpet member keep" + flag)
+		r.add(kind.About(r.Name, r.Name+" is a rehearsal of a restore. The real cluster ignores it."))
 	} else if own.IsRehearsal {
 		kind := finding.Rehearsal.Advise("To use it in production, shut down the cluster that it comes from. " +
 			"Then restart this member with --backup, or run:")

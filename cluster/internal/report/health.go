@@ -1,6 +1,8 @@
 package report
 
 import (
+	"maps"
+
 	"limpet/internal/damage"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
@@ -71,4 +73,23 @@ type DiskHealth struct {
 	MayBeMemory bool   `json:"may_be_memory,omitempty"`
 	// WornPercent is how much of its life an eMMC has at least used, by its own estimate.
 	WornPercent int `json:"worn_percent,omitempty"`
+}
+
+// SetBackupKey puts the end of the backup's public key into Settings. With the whole key, a backup can be forged.
+func (h *Health) SetBackupKey(key string) {
+	h.Settings = maps.Clone(h.Settings)
+	h.Settings["backup-public-key"] = shortKey(key)
+}
+
+// MayUseBackupKey reports whether the member encrypts its backup with this key, or is too old to tell.
+func (h *Health) MayUseBackupKey(key string) bool {
+	used := h.Settings["backup-public-key"]
+	return used == "" || used == shortKey(key)
+}
+
+func shortKey(key string) string {
+	if key == "" {
+		return "(none)"
+	}
+	return "age1…" + key[max(0, len(key)-8):]
 }

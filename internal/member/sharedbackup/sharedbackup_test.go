@@ -16,13 +16,13 @@ func TestFollow(t *testing.T) {
 		own, other Shared
 		follows    bool
 	}{
-		"the first settings":        {Shared{}, Shared{backup, 1, 5}, true},
-		"newer":                     {Shared{backup, 1, 4}, Shared{backup, 1, 5}, true},
-		"older":                     {Shared{backup, 1, 6}, Shared{backup, 1, 5}, false},
-		"this member has joined":    {Shared{backup, 2, 6}, Shared{backup, 1, 5}, true},
-		"the other one has joined":  {Shared{backup, 1, 4}, Shared{backup, 2, 5}, false},
-		"the end":                   {Shared{backup, 1, 4}, Shared{Settings{}, 1, 5}, true},
-		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5}, false},
+		"the first settings":        {Shared{}, Shared{backup, 1, 5, ""}, true},
+		"newer":                     {Shared{backup, 1, 4, ""}, Shared{backup, 1, 5, ""}, true},
+		"older":                     {Shared{backup, 1, 6, ""}, Shared{backup, 1, 5, ""}, false},
+		"this member has joined":    {Shared{backup, 2, 6, ""}, Shared{backup, 1, 5, ""}, true},
+		"the other one has joined":  {Shared{backup, 1, 4, ""}, Shared{backup, 2, 5, ""}, false},
+		"the end":                   {Shared{backup, 1, 4, ""}, Shared{Settings{}, 1, 5, ""}, true},
+		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5, ""}, true},
 	} {
 		if got := (State{Shared: c.own}).Follow(c.other, 1); (got.Number == 5) != c.follows {
 			t.Errorf("%s: got %+v, want it to follow: %v", name, got, c.follows)
@@ -76,8 +76,36 @@ func TestEdit(t *testing.T) {
 		"after the end":        {shared.Ended(), with("", "old", ""), stale, with("/nas", "new", ""), ""},
 	} {
 		s := State{Shared{Settings: c.shared, Number: 1}, c.old}
-		if got := s.Forget([]string{c.named}).Edit(c.own).Settings; !reflect.DeepEqual(got, c.want) {
+		if got := s.Order(c.own, []string{c.named}).Settings; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
+	}
+}
+
+func TestReplacedBucketKeysStayAway(t *testing.T) {
+	old := Settings{txn.Backup{Place: "s3://a?endpoint=https://x"}, Bucket{AccessKey: "id", SecretKey: "old"}}
+	next := old
+	next.Bucket.SecretKey = "new"
+	s := State{Shared{Cluster: 1}, next}.With(old).With(next)
+	guess, passedOn := Shared{old, 1, s.Number + 1, ""}, Shared{old, 1, s.Number + numberStep, ""}
+	for name, c := range map[string]struct {
+		got  State
+		want Settings
+	}{
+		"an old line":                    {s.Edit(old), next},
+		"an old line on v0.5.0":          {s.Follow(guess, 1), next},
+		"an order":                       {s.Edit(old).Order(old, []string{"s3-secret-key-file"}), old},
+		"an order that v0.5.0 passes on": {s.Follow(passedOn, 1), old},
+		"the peer port gets TLS":         {State{}.Follow(s.WithoutSecrets(), 1).Follow(s.Shared, 1), next},
+	} {
+		if c.got.Bucket != c.want.Bucket {
+			t.Errorf("%s: got %+v, want %+v", name, c.got.Bucket, c.want.Bucket)
+		}
+	}
+	if got := s.Follow(guess, 1).Number; got <= guess.Number {
+		t.Errorf("v0.5.0 has the number %d, and would not follow %d", guess.Number, got)
+	}
+	if got := s.WithoutSecrets().Retired; got != "" {
+		t.Errorf("got %q, with which a weak secret could be guessed", got)
 	}
 }

@@ -48,6 +48,8 @@ type Restoring struct {
 	Earlier *Earlier
 	// AutoTLSSecret, if set, is the secret from which a member without a token makes the certificates of --auto-tls.
 	AutoTLSSecret string
+	// BackupValues is that of the restored archive.Settings. A changed flag does not bring these values back.
+	BackupValues string
 	// From is the cluster that the new one replaces, as archive.Line.Cluster spells it; may be empty.
 	From string
 	// Site has what the caller knows about the origin of the new cluster. Restore adds what the database says.
@@ -138,6 +140,10 @@ func (r *restoreRun) run(ctx context.Context) (Restored, error) {
 	id = r.dir.Identity()
 	id.ClusterID, id.Backup.From = datadir.FormatID(found.Cluster), r.From
 	id.Imported, id.Site = r.IsImported, restoredSite(r.Site, source, rev)
+	id.BackupValues = r.BackupValues
+	if r.From == "" && id.Site.From != 0 { // the source is a snapshot
+		id.Backup.From = datadir.FormatID(uint64(id.Site.From))
+	}
 	if r.cfg.Tokens != nil {
 		if err := r.cfg.Tokens.Save(r.dir.Path()); err != nil {
 			return Restored{}, err

@@ -1,0 +1,46 @@
+package change
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	"limpet/backup"
+	"limpet/internal/member/sharedbackup"
+)
+
+// EndsBackupText says that the backup in a place ends, since the cluster gets another one.
+const EndsBackupText = "the backup in %s ends, since a cluster has one destination. Nothing is deleted there. " +
+	"For a second copy, see limpet help backup/keep-a-second-copy"
+
+// warnOfBackup says what the named flags do to the backup of the whole cluster.
+func (c *Change) warnOfBackup(o Options) {
+	keys, namesPlace := c.next.Snapshots.S3, slices.Contains(c.named, "backup")
+	if namesPlace && backup.IsBucket(c.next.Backup.Place) && keys.AccessKey+keys.CredentialsFile == "" {
+		c.warn("the service cannot see your AWS_ variables. To store a bucket's credentials for it, " +
+			"run limpet backup enable")
+	}
+	shared, own := sharedbackup.Stored(&c.next, c.file), sharedbackup.OwnSettings(&c.next)
+	isOrder := o.Restart && !o.ByInstaller
+	ignored := slices.DeleteFunc(shared.Retired.In(own), func(flag string) bool {
+		return isOrder || !slices.Contains(c.named, flag)
+	})
+	if len(ignored) > 0 {
+		c.warn("the cluster has replaced this value of --%s, and keeps its current one. To go back, "+
+			"run limpet backup enable, or limpet config set --restart", strings.Join(ignored, ", --"))
+	}
+	moves := namesPlace && own.Place != "" && own.Place != shared.Place && !slices.Contains(ignored, "backup")
+	if moves && shared.Place != "" {
+		c.warn(EndsBackupText, shared.Place)
+	}
+}
+
+// IsBackupInEffect reports whether Apply would change nothing, and the member has started with these backup flags.
+func (c *Change) IsBackupInEffect() bool {
+	var keys strings.Builder
+	_ = c.PrintChanges(&keys, c.token)
+	_, c.next, _ = c.Read() // Apply returns the error
+	started := sharedbackup.Stored(&c.next, c.file).Own
+	return c.withoutNoChange(keys.String())+c.describeFiles(Options{}) == "" &&
+		reflect.DeepEqual(started, sharedbackup.OwnSettings(&c.next))
+}
