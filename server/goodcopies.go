@@ -13,6 +13,7 @@ import (
 
 	"limpet/internal/encryption"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 	"limpet/sqlstore"
@@ -199,8 +200,9 @@ func (e *environment) copiesOf(dir *datadir.Dir) *offline.OwnCopies {
 	if err != nil {
 		skipped("encrypted copies", err)
 	}
+	place, store := sharedbackup.Place(&e.cfg.Config)
 	return &offline.OwnCopies{
-		Cfg: &e.cfg.Config, Cluster: dir.Identity().Cluster(), Backup: e.cfg.Backup.Place,
+		Cfg: &e.cfg.Config, Cluster: dir.Identity().Cluster(), Backup: place, Store: store,
 		Keys: encryption.RecoveryKeys(keys), Spool: dir.Path(), Skipped: skipped, Contents: &e.snapshotContents,
 	}
 }

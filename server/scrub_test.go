@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
@@ -225,4 +226,21 @@ func testBoardsShowTheDamageOfTheWitness(t *testing.T) {
 	if !strings.Contains(page.Body.String(), "\nlimpet_witness_self_damage_found_total 1\n") {
 		t.Errorf("the witness's metrics:\n%s", page.Body)
 	}
+}
+
+// TestScrubReadsTheRowsOfASnapshot has a snapshot whose value was wrong before its hash was computed.
+func TestScrubReadsTheRowsOfASnapshot(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		cfg := newConfig(t)
+		cfg.ScrubEvery, cfg.Snapshots.Compress = testScrubEvery, false
+		m := start(t, cfg)
+		m.put("k", "the right value")
+		file := m.takeSnapshot()
+		data, err := os.ReadFile(file)
+		mustDo(t, err)
+		data = bytes.ReplaceAll(data[:len(data)-sha256.Size], []byte("the right"), []byte("the wrong"))
+		sum := sha256.Sum256(data)
+		writeAt(t, file, 0, string(data)+string(sum[:]))
+		testtime.Until(t, "the finding", func() bool { return m.damage.Summary().Found > 0 })
+	})
 }

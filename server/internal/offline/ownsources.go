@@ -32,12 +32,16 @@ const (
 // ErrOtherHistory means that a copy contradicts the member's database.
 var ErrOtherHistory = errors.New("it has different data for the same revisions, so it is from another timeline")
 
+// errNoCopy means that a place in the member's settings is empty, as a mount point without its disk is.
+var errNoCopy = errors.New("it has no copy of this cluster: is its disk mounted?")
+
 // OwnCopies finds the copies of a member's data that need no other member: its backup and its snapshots. It uses only
 // those of the member's cluster. A restore makes another cluster, in which a revision may mean something else.
 type OwnCopies struct {
 	Cfg     *settings.Config
 	Cluster uint64
 	Backup  string                  // the place of the continuous backup; empty: there is none
+	Store   backup.S3               // of Backup
 	Keys    encryption.RecoveryKeys // nil: encrypted copies cannot be read
 	Spool   string                  // folder for a snapshot that is downloaded or unpacked
 	Skipped func(where string, why error)
@@ -166,7 +170,7 @@ func (o *OwnCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 		if o.Backup == "" {
 			return
 		}
-		place, err := backup.OpenObjects(o.Backup, o.Cfg.Snapshots.S3)
+		place, err := backup.OpenObjects(o.Backup, o.Store)
 		if err != nil {
 			o.skip(o.Backup, err)
 			return
@@ -183,7 +187,9 @@ func (o *OwnCopies) lines(ctx context.Context) iter.Seq[*archive.Line] {
 		}
 		if err != nil {
 			o.skip(o.Backup, err)
-		} else if len(lines) > 0 {
+		} else if len(lines) == 0 {
+			o.skip(o.Backup, errNoCopy)
+		} else {
 			line := lines[len(lines)-1]
 			line.Keys = archive.RecoveryKeys(o.Keys)
 			yield(line)
@@ -235,6 +241,9 @@ func (o *OwnCopies) yieldSnapshots(
 	listing, cancel := context.WithTimeout(ctx, PlaceTimeout)
 	defer cancel()
 	all, err := place.List(listing)
+	if err == nil && len(all) == 0 && place.String() == o.Cfg.Snapshots.Dir {
+		err = errNoCopy
+	}
 	if err != nil {
 		o.skip(place.String(), err)
 	}

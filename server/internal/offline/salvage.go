@@ -19,6 +19,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
 	"limpet/internal/member/settings"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
@@ -100,7 +101,8 @@ type salvageRun struct {
 	out Salvaged
 
 	checked       *checker
-	mayLeaveOther bool // the operator has confirmed that the other members are lost
+	mayLeaveOther bool  // the operator has confirmed that the other members are lost
+	backedUp      int64 // the newest revision in the names of the backup's objects
 }
 
 func (s *salvageRun) run(ctx context.Context) (err error) {
@@ -180,6 +182,10 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		return err
 	}
 	s.out.Report, s.out.Notes = built.Report, built.Notes
+	if rev := built.Store.Rev(); s.backedUp > rev {
+		s.addLossf("the revisions %d to %d are only in the backup, which could not be used: any key may lack these "+
+			"changes, and %s", rev+1, s.backedUp, salvage.DeletedKeysText)
+	}
 	err = s.checkLossIsNeeded(copies)
 	if err == nil {
 		err = s.foundCluster(ctx, built.Store, id, raftLog, copies.Spool)
@@ -228,19 +234,23 @@ func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *OwnCopies
 			return nil, err
 		}
 	}
-	place := s.cfg.Backup.Place
+	place, store := sharedbackup.Place(s.cfg)
 	for _, r := range db.Records() {
 		if remembered := txn.ParseBackup(r); remembered != nil {
 			place = cmp.Or(place, remembered.Place)
 		}
 	}
-	return &OwnCopies{
-		Cfg: s.cfg, Cluster: s.checked.identity.Cluster(), Backup: place,
+	copies := &OwnCopies{
+		Cfg: s.cfg, Cluster: s.checked.identity.Cluster(), Backup: place, Store: store,
 		Keys: encryption.RecoveryKeys(s.Keys), Spool: spool, Contents: new(sync.Map),
 		Skipped: func(where string, why error) {
 			s.out.Warnings = append(s.out.Warnings, fmt.Sprintf("%s was not used: %v", where, why))
 		},
-	}, nil
+	}
+	if place == "" && db.Losses().LacksRecords && s.dir.Identity().Backup.Line != "" {
+		copies.skip("the backup", errors.New("its destination is unknown: give it in LIMPET_BACKUP"))
+	}
+	return copies, nil
 }
 
 // wholeCopies yields the newest state of the backup, and then the snapshots.
@@ -249,10 +259,16 @@ func (s *salvageRun) wholeCopies(ctx context.Context, o *OwnCopies) iter.Seq[sal
 		for line := range o.lines(ctx) {
 			path := filepath.Join(o.Spool, "backup.db")
 			line.Progress = s.checked.progressOf(o.Backup)
+			for _, g := range line.Summary().Generations {
+				s.backedUp = max(s.backedUp, g.To)
+			}
 			moment, err := line.Restore(ctx, archive.Target{}, path)
 			if err != nil {
 				o.skip(o.Backup, err)
 				break
+			}
+			for _, problem := range moment.Problems {
+				s.out.Warnings = append(s.out.Warnings, "in "+o.Backup+", "+problem)
 			}
 			goesOn := yield(salvage.Copy{Where: "the backup in " + o.Backup, Path: path, Applied: moment.Index})
 			_ = os.Remove(path) // otherwise it is removed with its folder

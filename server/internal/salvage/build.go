@@ -39,8 +39,8 @@ type Result struct {
 	RootPassword string
 }
 
-// maxCopies is how many copies are used. The newest one has all that an older one could add. But the first may be a
-// backup that has stopped, or a snapshot from a wrong clock.
+// maxCopies is how many good copies are compared. The newest one has all that an older one could add. But the first may
+// be a backup that has stopped, or a snapshot from a wrong clock.
 const maxCopies = 2
 
 // errOtherState means that a log has not led from a copy to the state of the database.
@@ -49,9 +49,8 @@ var errOtherState = errors.New("replaying the log on it gives a different revisi
 // builder is a call of Build.
 type builder struct {
 	Input
-	log      *raftLog
-	notes    []string
-	filledTo uint64 // raft index of the newest copy that has filled the database
+	log   *raftLog
+	notes []string
 }
 
 // Build makes a new database from what is good. It changes none of the files that it reads.
@@ -77,54 +76,69 @@ func Build(ctx context.Context, in Input) (*Result, error) {
 }
 
 func (b *builder) build(ctx context.Context) (*Result, error) {
-	if b.needsNoCopy() {
-		return b.fromDatabase(ctx)
+	copied, found, err := b.newestCopy(ctx)
+	if err != nil {
+		return nil, err
 	}
-	if b.log.reach(0) > 0 {
+	defer func() { _ = copied.Close() }() // it was only read
+	if reach := b.log.reach(0); reach > 0 && reach >= found.Applied {
 		result, err := b.fromCopy(ctx, sqlstore.EmptyRemains(), Copy{Where: "an empty database"})
 		if result != nil || err != nil {
 			return result, err
 		}
 	}
-	tried := 0
-	for found := range b.Copies {
-		result, err := b.useCopy(ctx, found)
-		if result != nil || err != nil {
-			return result, err
-		}
-		tried++
-		if tried == maxCopies || b.needsNoCopy() {
-			break
-		}
+	if found.Path == "" {
+		return b.fromDatabase(ctx)
+	}
+	if result, err := b.fromCopy(ctx, copied, found); result != nil || err != nil {
+		return result, err
+	}
+	if !b.Database.IsWhole() {
+		b.notef("the gaps of the database were filled from %s", found.Where)
+		b.Database.FillFrom(copied)
+		copied = sqlstore.EmptyRemains() // the database closes it now
 	}
 	return b.fromDatabase(ctx)
 }
 
-func (b *builder) needsNoCopy() bool {
+// newestCopy returns the newest good copy that can add to the database, or else an empty one without a Path. It looks
+// also if the database and the log seem whole: the disk may have lost the newest writes of both.
+func (b *builder) newestCopy(ctx context.Context) (newest *sqlstore.Remains, best Copy, _ error) {
+	newest, good := sqlstore.EmptyRemains(), 0
 	at, _, _ := b.Database.Position()
-	return b.Database.IsWhole() && b.log.reach(at.Applied) >= b.log.last()
+	for found := range b.Copies {
+		copied, err := sqlstore.ReadRemains(ctx, found.Path, nil)
+		if err != nil {
+			return nil, Copy{}, errors.Join(fmt.Errorf("%s: %w", found.Where, err), newest.Close())
+		}
+		isNewest := best.Path == "" || found.Applied > best.Applied
+		canAdd := !b.Database.IsWhole() || found.Applied > b.log.reach(at.Applied)
+		if !copied.IsWhole() || b.isOtherHistory(copied) {
+			b.notef("%s was not used: it is damaged, or has different data for the same revisions", found.Where)
+		} else {
+			good++
+			if isNewest && canAdd {
+				newest, copied, best = copied, newest, found
+			}
+		}
+		_ = copied.Close() // it was only read
+		if good == maxCopies {
+			break
+		}
+	}
+	return newest, best, nil
 }
 
-// useCopy builds from a copy if that leads at least as far as the database. Otherwise it fills the gaps of the
-// database, and returns nil.
-func (b *builder) useCopy(ctx context.Context, found Copy) (*Result, error) {
-	copied, err := sqlstore.ReadRemains(ctx, found.Path, nil)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", found.Where, err)
-	}
-	if !copied.IsWhole() || b.Database.Contradicts(copied) {
-		b.notef("%s was not used: it is damaged, or has different data for the same revisions", found.Where)
-		return nil, copied.Close()
-	}
-	result, err := b.fromCopy(ctx, copied, found)
-	if result != nil || err != nil || b.Database.IsWhole() || found.Applied <= b.filledTo {
-		_ = copied.Close() // it was only read
-		return result, err
-	}
-	b.notef("the gaps of the database were filled from %s", found.Where)
-	b.Database.FillFrom(copied)
-	b.filledTo = found.Applied
-	return nil, nil
+// isOtherHistory reports whether a copy contradicts the database. After a compaction, they may have no row in common.
+// A whole database is then not given up for a higher revision of an earlier time, unless the log's end is in doubt.
+func (b *builder) isOtherHistory(copied *sqlstore.Remains) bool {
+	at, _, _ := b.Database.Position()
+	copiedAt, _, _ := copied.Position()
+	_, changed := b.Database.NewestChange()
+	_, copyChanged := copied.NewestChange()
+	seemsWhole := b.Database.IsWhole() && !b.log.end.MayLackMore && b.log.reach(at.Applied) == b.log.last()
+	isAbandoned := seemsWhole && copiedAt.Rev > at.Rev && copyChanged < changed
+	return isAbandoned || b.Database.Contradicts(copied)
 }
 
 // fromCopy builds from a copy and the log. It returns nil if they do not lead as far as the database and the log.

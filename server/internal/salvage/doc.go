@@ -2,9 +2,9 @@
 //
 // Build takes the first of these that works, and applies the log from there:
 //
-//  1. The database, if it is whole once lost values were looked up in the log.
-//  2. An empty database, the backup or a snapshot, if the log leads from there to where the database was.
-//  3. What is good in the database, with its gaps filled from the backup or a snapshot.
+//  1. The database, if it is whole once lost values were looked up in the log, and no copy leads further.
+//  2. An empty database or the newest copy, if the log leads from there to where the database was.
+//  3. What is good in the database, with its gaps filled from the newest copy: the backup or a snapshot.
 //
 // The first two give exactly the state that the member had. The log is applied only up to its first missing entry,
 // since a later transaction could go the other way without that one.

@@ -110,6 +110,9 @@ func (r *replay) complete(ctx context.Context, losses sqlstore.Losses) (result *
 	index := r.store.Applied() + 1
 	w.Publish(index)
 	r.report.DoubtfulKeys = slices.Sorted(maps.Keys(r.doubtful))
+	if _, _, hasPosition := r.base.Position(); !hasPosition || len(losses.Revisions) > 0 || r.lacksEntries() {
+		r.report.addf(DeletedKeysText)
+	}
 	result.Report = r.report
 	return result, r.store.WaitDurable(ctx, index)
 }
@@ -136,11 +139,16 @@ func (r *replay) applyLog(ctx context.Context, login *loginGuard) error {
 		r.report.LostEntries = []uint64{reach + 1, last}
 		r.report.addf("entry %d of the log is lost, so the entries %d to %d were not applied: "+
 			"any key, user or lease may lack the changes after revision %d", reach+1, reach+1, last, r.store.Rev())
-	} else if r.log.end.MayLackMore || last < r.applied {
+	} else if r.lacksEntries() {
 		r.report.addf("the end of the log is lost or uncertain: "+
 			"any key, user or lease may lack changes after revision %d", r.store.Rev())
 	}
 	return err
+}
+
+// lacksEntries reports whether the member may have had entries after those that were applied.
+func (r *replay) lacksEntries() bool {
+	return r.log.end.MayLackMore || r.log.reach(r.applied) != r.log.last()
 }
 
 // apply applies an entry. lost has the keys whose values the base lacks.

@@ -6,6 +6,10 @@ import (
 	"limpet/sqlstore"
 )
 
+// DeletedKeysText is the loss that goes with any lost change. An old page of the database may have come back, too, so
+// such a key is not always among the doubtful ones.
+const DeletedKeysText = "deleted keys may have come back"
+
 // Report says what a salvage has lost. It is empty if the new state is exactly the old one.
 type Report struct {
 	// LostKeys are deleted, since their newest value is lost.
