@@ -1,19 +1,25 @@
 package copies
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/archive"
+	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/plural"
+	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
 
@@ -28,7 +34,8 @@ func verifyBackup(c *cli.Context) error {
 	}
 	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) (failed error) {
 		list := backupList{Place: place}
-		for _, l := range lines {
+		checked, failed := linesToVerify(c, place, lines)
+		for _, l := range checked {
 			l.Keys = keys
 			result, err := verifyLine(c, l)
 			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
@@ -58,6 +65,32 @@ func verifyBackup(c *cli.Context) error {
 		}
 		return failed
 	})
+}
+
+// linesToVerify returns the line of this machine's member, if the place has it and --cluster is not given. Otherwise
+// it returns all. The error says why the place does not protect that member.
+func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archive.Line, error) {
+	cfg, _ := checkedConfig(c) // the machine need not have a member
+	id, _ := datadir.ReadIdentity(cfg.DataDir)
+	if c.String("cluster") != "" || !id.InCluster() {
+		return all, nil
+	}
+	i := slices.IndexFunc(all, func(l *archive.Line) bool {
+		return l.Cluster() == cmp.Or(id.Backup.Line, strings.TrimLeft(id.ClusterID, "0"))
+	})
+	keys, _ := backupplace.BucketSettings(c, cfg.Snapshots.S3, place) // the place was opened with them
+	full, inUse := backup.FullPlace(place, keys), backupplace.InUse(c.Context, &cfg).Place
+	switch {
+	case i < 0 && full == backup.FullPlace(inUse, cfg.Snapshots.S3):
+		return nil, fmt.Errorf("%s has no backup of this member's cluster %s: run limpet doctor. "+
+			"To check another cluster, give --cluster:%s", place, id.ClusterID, backupplace.LinesText(all))
+	case i < 0:
+		return all, nil
+	case sharedbackup.Stored(&cfg, "").Retired.HasPlace(full):
+		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so its newest changes are missing "+
+			"there. To check only the older data, add --cluster %s", place, all[i].Cluster())
+	}
+	return all[i : i+1], nil
 }
 
 // isReplaced reports whether a restore has replaced the cluster of l, whose backup then gets no further files.

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +15,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -77,6 +79,9 @@ func checkedConfig(c *cli.Context) (server.Config, error) {
 		return server.Config{}, err
 	}
 	if m, _ := connect.FindInstalledMember(); m != nil && isSameFile(m.Config.DataDir, dir) {
+		if s := change.FindService(cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)); s != nil {
+			m.Config.Service.Name = s.Name // it names the directory of the shared backup settings
+		}
 		return m.Config, nil
 	}
 	cfg, err := serverflags.ReadVariables()
