@@ -113,7 +113,7 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 	if s.cfg.Settings == nil {
 		return
 	}
-	w := &settingsWriter{Shipper: s}
+	w, hasJoined := &settingsWriter{Shipper: s}, s.cfg.IsNew && !s.cfg.Alone()
 	for ctx.Err() == nil {
 		pause := min(s.cfg.Interval/10, time.Second)
 		// Until a member has shipped, it is open which line the cluster has. While segments fail, so would settings.
@@ -121,6 +121,10 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 			err := w.step(ctx)
 			if ctx.Err() == nil {
 				s.noteSettingsResult(err)
+			}
+			if hasJoined && err == nil {
+				hasJoined = false
+				_ = s.noteEnds(ctx) // without the note, a restore asks for the cluster
 			}
 			pause = min(s.cfg.Interval, maxRetryPause)
 			if err != nil {

@@ -83,6 +83,31 @@ func noteReplaced(ctx context.Context, place backup.Objects, line lineName, from
 	return writeNote(ctx, place, line, replacedPath(line), noted)
 }
 
+// noteEnds updates how far the lines have come that this cluster replaces. After a forced restore, the old members
+// upload until they rejoin. So each member that has joined calls it once. A line that goes on later is in use again.
+func (s *Shipper) noteEnds(ctx context.Context) error {
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
+	defer cancel()
+	line, err := s.ownLine(ctx)
+	if err != nil {
+		return err
+	}
+	noted, err := readNote[map[string]int64](ctx, s.cfg.Place, replacedPath(line))
+	if len(noted) == 0 || err != nil {
+		return err
+	}
+	// A restore raises the revisions, so the line with the highest one was replaced last.
+	last := slices.MaxFunc(slices.Collect(maps.Keys(noted)), func(a, b string) int {
+		return cmp.Compare(noted[a], noted[b])
+	})
+	old := &Line{place: s.cfg.Place, name: parseLine(last), objects: tree{}}
+	if err := old.list(ctx); err != nil || old.newestRev() <= noted[last] {
+		return err
+	}
+	noted[last] = old.newestRev()
+	return writeNote(ctx, s.cfg.Place, line, replacedPath(line), noted)
+}
+
 // LinesNamed returns the lines of the cluster with this name, and those without a name that replace one of them. For an
 // empty name, it returns all lines. They may be damaged or empty. unnamed has the IDs of other lines without a name.
 func LinesNamed(ctx context.Context, place backup.Objects, name string) (lines []*Line, unnamed []string, _ error) {

@@ -185,14 +185,8 @@ func absolutePaths(list string) (paths []string, err error) {
 }
 
 func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
-	var line *archive.Line
-	// A backup from before limpet k3s setup has never had a key.
-	withKeys := slices.DeleteFunc(slices.Clone(lines), func(l *archive.Line) bool {
-		return !slices.ContainsFunc(l.Summary().Ranges, func(held archive.Range) bool { return held.To > 1 })
-	})
-	if len(lines) == 1 {
-		line = lines[0]
-	} else if r.config != nil || r.board != nil || r.c.IsSet("cluster") || len(withKeys) == 1 {
+	line := lines[0]
+	if len(lines) > 1 {
 		line = r.lastLine(lines)
 	}
 	if err := r.board.checkOwn(r.c, line, lines); err != nil {
@@ -296,6 +290,9 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	restoring.IsBuilt, restoring.From, restoring.Site.Earlier = true, line.Cluster(), line.Ancestors()
 	if r.old != nil {
 		restoring.AutoTLSSecret = r.old.AutoTLSSecret
+	}
+	if r.old != nil && r.config != nil {
+		restoring.BackupValues = r.old.BackupValues
 	}
 	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
 	r.result.From = &moment

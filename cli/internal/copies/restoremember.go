@@ -2,6 +2,7 @@ package copies
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -13,6 +14,8 @@ import (
 	"strings"
 
 	"limpet/archive"
+	"limpet/backup"
+	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -35,10 +38,13 @@ func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.Settin
 func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsNotes, text) }
 
 // lastLine returns the cluster that has replaced all others by restores, or nil. A cluster without any change does not
-// count, since its restore may have been a trial.
+// count, since its restore may have been a trial, unless this node is in it.
 func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	last, err := archive.Last(r.c.Context, lines)
-	if err != nil || !last.HasChanges() {
+	if err != nil {
+		return nil
+	}
+	if isOwn := r.board != nil && backupplace.IsOf(last, r.board.cluster); !isOwn && !last.HasChanges() {
 		return nil
 	}
 	r.result.note(fmt.Sprintf("the destination has %d clusters, and %s has replaced the others; "+
@@ -76,6 +82,10 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 		return nil
 	}
 	r.explainSettings(members)
+	if r.old != nil {
+		takeSharedSettings(r.old, members[0])
+		r.takeBucketKeys()
+	}
 	if err := r.config.merge(r.old, replaces, r.c.String("from"), line.PublicKey()); err != nil {
 		return err
 	}
@@ -96,6 +106,42 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 		return fmt.Errorf("the member could not start with the restored settings: %w", err)
 	}
 	return errors.Join(r.config.makeFolder(r.cfg.DataDir), r.config.makeFolder(r.cfg.WALDir))
+}
+
+// takeSharedSettings gives old the backup settings of the member that has uploaded last, if the cluster shared them.
+// The member of old may have been off when they were changed.
+func takeSharedSettings(old *archive.Settings, newest archive.Settings) {
+	if newest.BackupValues == "" {
+		return
+	}
+	old.BackupValues = newest.BackupValues
+	for _, flag := range []string{"backup-interval", "backup-generation", "backup-retention"} {
+		old.Flags[flag] = newest.Flags[flag]
+		if old.Flags[flag] == "" {
+			delete(old.Flags, flag)
+		}
+	}
+}
+
+// takeBucketKeys stores the keys with which the restore has read its bucket, in place of other ones in the backup.
+// Those may be revoked by now.
+func (r *backupRestore) takeBucketKeys() {
+	from, to := r.c.String("from"), cmp.Or(r.config.doc.Value("backup"), r.old.Flags["backup"])
+	if !backup.IsBucket(from) || !backup.IsBucket(to) || r.config.isGiven("s3-access-key") {
+		return
+	}
+	given, _ := backupplace.BucketSettings(r.c, backup.DefaultS3(), from) // the place was opened with them
+	keys, _ := given.At(from).WithFoundKeys()
+	next := backup.S3{Endpoint: cmp.Or(r.old.Flags["s3-endpoint"], keys.Endpoint), Insecure: keys.Insecure}.At(to)
+	isInBackup := r.old.S3SecretKey == keys.SecretKey
+	for _, content := range r.old.Files {
+		isInBackup = isInBackup || bytes.Contains(content, []byte(keys.SecretKey))
+	}
+	if keys.AccessKey == "" || keys.SessionToken != "" || isInBackup || !keys.SameStore(next) {
+		return
+	}
+	r.config.doc.Set("s3-access-key", serverflags.TextNode(keys.AccessKey))
+	r.config.s3Secret = keys.SecretKey
 }
 
 // explainSettings says whose settings are restored, and what the backup lacks.
