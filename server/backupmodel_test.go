@@ -1,0 +1,232 @@
+package server
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/internal/site"
+	"limpet/internal/testbed/sim"
+	"limpet/testtime"
+)
+
+// backupOrder is what an owner has once asked for.
+type backupOrder struct {
+	Backup
+	keys archive.RecoveryKeys
+}
+
+// backupModel is a cluster of one to three members, and the last order of its owner.
+type backupModel struct {
+	*testing.T
+	random  *rand.Rand
+	members []*member
+	want    backupOrder // without a place after limpet backup disable
+	past    []backupOrder
+	joins   int
+}
+
+// TestBackupFollowsTheLastOrder takes seeded steps. After each, uploads go where the last order said, with its key.
+func TestBackupFollowsTheLastOrder(t *testing.T) {
+	for seed := range uint64(testtime.Size(2, 4)) {
+		runSimulated(t, fmt.Sprint(seed), func(t *testing.T) {
+			m := &backupModel{T: t, random: rand.New(rand.NewPCG(seed, 0))}
+			m.members = []*member{start(t, newConfig(t))}
+			m.enable(0, m.newOrder())
+			steps := []func(i int){
+				m.enableNew, m.enableOld, m.changeFlags, m.disable, m.restart, m.rerun, m.rerun, m.join, m.join,
+				m.missOrder, m.restore,
+			}
+			for range 16 {
+				step, i := m.random.IntN(len(steps)), m.random.IntN(len(m.members))
+				t.Logf("step %d on member %d of %d", step, i, len(m.members))
+				steps[step](i)
+				m.check()
+			}
+		})
+	}
+}
+
+func (m *backupModel) newOrder() backupOrder {
+	cfg := DefaultConfig()
+	keys := withNewBackup(m.T, &cfg, sim.TempDir(m.T))
+	cfg.Backup.Retention = 10 + len(m.past)
+	m.past = append(m.past, backupOrder{cfg.Backup, keys})
+	return m.past[len(m.past)-1]
+}
+
+func (m *backupModel) oldOrder() backupOrder { return m.past[m.random.IntN(len(m.past))] }
+
+func (m *backupModel) restartWith(i int, flags Backup) {
+	cfg := m.members[i].cfg.Config
+	cfg.Backup = flags
+	m.members[i].stop()
+	m.members[i] = start(m.T, cfg)
+}
+
+func (m *backupModel) enable(i int, o backupOrder) {
+	m.restartWith(i, o.Backup)
+	mustDo(m.T, adminOf(m.T, m.members[i].cfg.DataDir).ShareBackup(m.Context()))
+	m.want = o
+}
+
+func (m *backupModel) enableNew(i int) { m.enable(i, m.newOrder()) }
+func (m *backupModel) enableOld(i int) { m.enable(i, m.oldOrder()) }
+func (m *backupModel) restart(i int)   { m.restartWith(i, m.members[i].cfg.Backup) }
+func (m *backupModel) rerun(i int)     { m.restartWith(i, m.oldOrder().Backup) }
+
+// changeFlags gives new values as install.sh does.
+func (m *backupModel) changeFlags(i int) {
+	m.want = m.newOrder()
+	m.restartWith(i, m.want.Backup)
+}
+
+func (m *backupModel) disable(i int) {
+	mustDo(m.T, adminOf(m.T, m.members[i].cfg.DataDir).DisableBackup(m.Context()))
+	m.want.Place = ""
+}
+
+// missOrder gives an order while a member is off.
+func (m *backupModel) missOrder(i int) {
+	if len(m.members) == 3 {
+		m.members[i].stop()
+		m.enableNew((i + 1) % 3)
+		m.restart(i)
+	}
+}
+
+// join adds a member, with or without the flags of an old order.
+func (m *backupModel) join(i int) {
+	if len(m.members) == 3 {
+		return
+	}
+	m.joins++
+	cfg := newConfig(m.T)
+	cfg.Name, cfg.InitialClusterState = fmt.Sprint("joined", m.joins), "existing"
+	if m.random.IntN(3) > 0 {
+		cfg.Backup = m.oldOrder().Backup
+	}
+	all := []string{cfg.Name + "=" + cfg.AdvertisePeerURLs[0]}
+	for _, other := range m.members {
+		all = append(all, other.cfg.Name+"="+other.cfg.AdvertisePeerURLs[0])
+	}
+	cfg.InitialCluster = strings.Join(all, ",")
+	testtime.Until(m.T, "the new member's entry", func() bool {
+		add := &pb.MemberAddRequest{PeerURLs: cfg.AdvertisePeerURLs}
+		return errorOf(pb.NewClusterClient(m.members[i].conn).MemberAdd(m.Context(), add)) == nil
+	})
+	m.members = append(m.members, start(m.T, cfg))
+}
+
+func (m *backupModel) restore(i int) { m.restoreAs(i, site.Origin{}) }
+
+// restoreAs leaves one member, whose data directory is replaced.
+func (m *backupModel) restoreAs(i int, origin site.Origin) {
+	cfg := m.members[i].cfg.Config
+	_, database, err := backup.Open(m.Context(), m.members[i].takeSnapshot(), sim.TempDir(m.T), nil)
+	mustDo(m.T, err)
+	for _, member := range m.members {
+		member.stop()
+	}
+	mustDo(m.T, os.RemoveAll(cfg.DataDir))
+	cfg.InitialCluster, cfg.InitialClusterState = "", "new"
+	restore(m.T, cfg, Restoring{Database: database.Path, Site: origin})
+	mustDo(m.T, database.Close())
+	m.members = []*member{start(m.T, cfg)}
+}
+
+func (m *backupModel) check() {
+	time.Sleep(2 * time.Second) // a wrong guess would have reached all members
+	for _, member := range m.members {
+		got := Backup{PublicKey: member.backupPublicKey(), Retention: m.want.Retention}
+		if r := member.backup.running.Load(); r != nil {
+			got = r.plan.Backup
+		}
+		if got.Place != m.want.Place || got.PublicKey != m.want.PublicKey || got.Retention != m.want.Retention {
+			m.Fatalf("%s has %+v, want %+v", member.cfg.Name, got, m.want.Backup)
+		}
+	}
+	if m.want.Place == "" {
+		return
+	}
+	first := m.members[0]
+	first.putAfterElection("a", "1")
+	place, err := backup.OpenObjects(m.want.Place, backup.S3{})
+	mustDo(m.T, err)
+	testtime.Until(m.T, "the order's key to restore a new write", func() bool {
+		time.Sleep(m.want.Interval)
+		lines, _ := archive.Lines(m.Context(), place, first.dir.Identity().ClusterID)
+		if len(lines) != 1 {
+			return false
+		}
+		lines[0].Keys = m.want.keys
+		moment, err := lines[0].Restore(m.Context(), archive.Target{}, filepath.Join(sim.TempDir(m.T), "db"))
+		return err == nil && moment.Revision == first.store.Rev()
+	})
+}
+
+func TestRehearsalOnAFormerMember(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := &backupModel{T: t, members: startThree(t)}
+		m.enableNew(0)
+		m.check()
+		m.restoreAs(1, site.Origin{IsTrial: true})
+		m.members[0].put("a", "rehearsed")
+		time.Sleep(time.Second)
+		if entries, err := os.ReadDir(m.want.Place); len(entries) != 1 || m.members[0].backup.report() != nil {
+			t.Errorf("the destination has %v (%v), want only the real cluster", entries, err)
+		}
+	})
+}
+
+// TestNextRestoreNeedsNoChoice restores a snapshot on one of three members, while the others go on uploading.
+func TestNextRestoreNeedsNoChoice(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := &backupModel{T: t, members: startThree(t), random: rand.New(rand.NewPCG(0, 0))}
+		m.enableNew(0)
+		m.check()
+		old, origin := m.members[1:], site.Origin{}
+		origin.Overrule(site.ID(old[0].clusterID()))
+		m.members = m.members[:1]
+		m.restoreAs(0, origin)
+		m.check()
+		old[0].putAfterElection("a", "late")
+		awaitShipped(t, old, old[0].store.Rev())
+		place, err := backup.OpenObjects(m.want.Place, backup.S3{})
+		mustDo(m.T, err)
+		wantErrorWith(t, "while both clusters run", errorOf(archive.Successor(t.Context(), place)), "cannot tell")
+		old[0].stop()
+		old[1].stop()
+		m.join(0)
+		m.check()
+		if l, err := archive.Successor(t.Context(), place); err != nil || l.Cluster() != m.members[0].backup.state().Line {
+			t.Errorf("after a member has joined: got %v, %v, want the restored cluster", l, err)
+		}
+	})
+}
+
+// TestMissedOrderBesideAWitness starts a board while the only one that has heard the order is off.
+func TestMissedOrderBesideAWitness(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		p := startPair(t, "")
+		p.awaitVote(p.startWitness(p.witnessConfig("nas", tokenA)))
+		m := &backupModel{T: t, members: []*member{p.a, p.b}}
+		m.enableNew(0)
+		m.check()
+		p.b.stop()
+		m.members = m.members[:1]
+		m.enableNew(0)
+		m.check()
+		m.members[0].stop()
+		m.members[0] = start(t, p.b.cfg.Config)
+		m.check()
+	})
+}
