@@ -136,14 +136,15 @@ func (s callers) CertUserHTTP(r *http.Request) bool {
 	return rules.Enabled() && s.certCaller(r.TLS, rules).User != ""
 }
 
-// KnownHTTP reports whether a request has a user, or authentication is disabled.
+// KnownHTTP reports whether a request has a user that exists, or authentication is disabled. A certificate may have
+// any name.
 func (s callers) KnownHTTP(r *http.Request) bool {
 	rules := s.rules()
 	if !rules.Enabled() {
 		return true
 	}
 	c, err := s.httpCaller(r, rules)
-	return err == nil && rules.Known(c) == nil
+	return err == nil && rules.User(c.User) != nil
 }
 
 // MayReadHTTP returns an error of package auth or login unless the user of r may read the keys from key up to

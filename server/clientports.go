@@ -6,10 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"syscall"
 
-	"limpet/api/ops"
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
@@ -106,17 +104,14 @@ func (p *clientPorts) closeUntrustedClients() {
 
 // serve starts to serve HTTP. Until the services are built, it only says what the member waits for.
 func (p *clientPorts) serve(local *cluster.Local, built *builtServices) {
-	early := ops.Early(local.WaitingFor, func(ctx context.Context) any { return local.Report(ctx) })
 	if p.metricsPort != nil {
 		_ = p.metricsPort.GRPC.Close() // refuses gRPC
-		probes := untilBuilt(early, built, func(s *services) http.Handler { return s.probes })
-		p.serveHTTP(p.metricsPort.HTTP, refuseOtherSites(p.cfg, probes))
+		p.serveHTTP(p.metricsPort.HTTP, refuseOtherSites(p.cfg, newRouter(local, built, true)))
 	}
 	if p.console.port != nil {
 		p.serveHTTPWithin(p.console.budget, p.console.port.HTTP, p.console.handler(built))
 	}
-	pages := untilBuilt(early, built, func(s *services) http.Handler { return s.pages })
-	p.serveHTTP(p.httpPort.HTTP, guardClientHTTP(p.cfg, pages, built))
+	p.serveHTTP(p.httpPort.HTTP, guardClientHTTP(p.cfg, newRouter(local, built, false), built))
 	if p.httpPort != p.grpcPort {
 		_ = p.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = p.grpcPort.HTTP.Close()
@@ -138,16 +133,5 @@ func (p *clientPorts) serveEarlyHTTP2() {
 			early.GracefulStop()
 		case <-p.life.stopping:
 		}
-	})
-}
-
-// untilBuilt returns a handler that calls early until the services are built, and then the one that choose returns.
-func untilBuilt(early http.Handler, built *builtServices, choose func(*services) http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s := built.Load(); s != nil {
-			choose(s).ServeHTTP(w, r)
-			return
-		}
-		early.ServeHTTP(w, r)
 	})
 }

@@ -46,7 +46,7 @@ func restrictDebug(root func(*http.Request) bool, pages http.Handler) http.Handl
 		case isFromOtherPage(r):
 			http.Error(w, "limpet: "+debugPath+" refuses requests from other web pages: "+
 				"type its address in the browser", http.StatusForbidden)
-		case isLocalRequest(r), root != nil && root(r):
+		case IsLocal(r), root != nil && root(r):
 			pages.ServeHTTP(w, r)
 		default:
 			http.Error(w, "limpet: "+debugPath+" is only for the user root and for local clients. "+
@@ -55,9 +55,9 @@ func restrictDebug(root func(*http.Request) bool, pages http.Handler) http.Handl
 	})
 }
 
-// isLocalRequest reports whether r came over a unix socket, whose file mode restricts who can connect, or
+// IsLocal reports whether r came over a unix socket, whose file mode restricts who can connect, or
 // over loopback to an address or to localhost.
-func isLocalRequest(r *http.Request) bool {
+func IsLocal(r *http.Request) bool {
 	if here, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok && here.Network() == "unix" {
 		return true
 	}

@@ -47,7 +47,7 @@ func Handler(h *Health, report func(context.Context) any, profiles bool, who Who
 // requireKnown calls page for requests from this machine, and for those that known accepts.
 func requireKnown(known func(*http.Request) bool, page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if isLocalRequest(r) || known == nil || known(r) {
+		if IsLocal(r) || known == nil || known(r) {
 			page(w, r)
 			return
 		}

@@ -1,0 +1,97 @@
+package server
+
+import (
+	"context"
+	"net/http"
+	"path"
+	"strings"
+
+	"limpet/api/keyhistory"
+	"limpet/api/ops"
+	"limpet/cluster"
+	"limpet/internal/finding"
+	"limpet/internal/wait"
+)
+
+// routeAccess says who gets to the handler of a route. Callers on the member's own machine always do.
+type routeAccess int
+
+const (
+	// forProbes is open to everyone, as in etcd. The port for metrics has only these routes.
+	forProbes routeAccess = iota
+	// forUsers has a handler that asks for a user if authentication is on. Until the member serves, its rules may be
+	// missing or outdated, so the caller only learns what the member waits for.
+	forUsers
+	// forKeys has a handler that waits until the member serves, and then checks the permissions for each key or call.
+	forKeys
+)
+
+// routes has all paths of the ports for clients and metrics, each with the paths below it. Any other is not found,
+// whatever a handler offers.
+var routes = map[string]routeAccess{
+	"/version": forProbes, "/health": forProbes, "/livez": forProbes, "/readyz": forProbes, "/metrics": forProbes,
+
+	ops.ReportPath: forUsers, "/": forUsers, "/ui": forUsers, "/debug": forUsers,
+
+	"/v2": forKeys, "/v3": forKeys, "/v3beta": forKeys,
+	ops.WearPath: forKeys, keyhistory.HistoryPath: forKeys, keyhistory.RevisionPath: forKeys,
+}
+
+// findRoute accepts an unclean path, to which the handlers answer with a redirect.
+func findRoute(requested string) (_ routeAccess, isFound bool) {
+	clean := path.Clean("/" + requested)
+	for route, access := range routes {
+		if clean == route || strings.HasPrefix(clean, route+"/") {
+			return access, true
+		}
+	}
+	return 0, false
+}
+
+// router applies routes to one port.
+type router struct {
+	built      *builtServices
+	onlyProbes bool
+	// early answers until the services are built. closed is for a caller who must wait until the member serves.
+	early, closed http.Handler
+}
+
+func newRouter(local *cluster.Local, built *builtServices, onlyProbes bool) *router {
+	return &router{
+		built: built, onlyProbes: onlyProbes,
+		early:  ops.Early(local.WaitingFor, func(ctx context.Context) any { return local.Report(ctx) }),
+		closed: ops.Early(local.WaitingFor, func(context.Context) any { return waitingReport(local) }),
+	}
+}
+
+// ServeHTTP implements http.Handler.
+func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s := rt.built.Load()
+	access, isFound := findRoute(r.URL.Path)
+	isOnPort := access == forProbes || !rt.onlyProbes
+	needsRules := access == forUsers && !ops.IsLocal(r)
+	hasRules := s != nil && wait.IsClosed(s.env.life.servingLocal)
+	switch {
+	case !isFound || !isOnPort:
+		http.NotFound(w, r)
+	case needsRules && !hasRules:
+		rt.closed.ServeHTTP(w, r)
+	case s == nil:
+		rt.early.ServeHTTP(w, r)
+	case rt.onlyProbes:
+		s.probes.ServeHTTP(w, r)
+	default:
+		s.pages.ServeHTTP(w, r)
+	}
+}
+
+// waitingReport returns a report that has no more than /health says to everyone.
+func waitingReport(local *cluster.Local) *cluster.Report {
+	r := &cluster.Report{Name: "this member", Waiting: local.WaitingFor()}
+	if r.Waiting == "" {
+		r.Waiting = "for its start to end"
+	}
+	kind := finding.NoCluster.Advise("Until it serves, only its own machine gets the details. Run there:")
+	r.Findings = finding.List{kind.Run("limpet doctor").New("This member is waiting " + r.Waiting + ".")}
+	return r
+}
