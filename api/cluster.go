@@ -317,11 +317,18 @@ func (s reconfig) LeadMemberUpdate(ctx context.Context, r *pb.MemberUpdateReques
 	if _, err := PeerURLs(r.PeerURLs); err != nil && s.cfg.Node.Membership().Member(r.ID) != nil {
 		return nil, rpctypes.ErrGRPCMemberBadURLs
 	}
+	if s.cfg.KeepsPeerTLS != nil && s.cfg.KeepsPeerTLS() && slices.ContainsFunc(r.PeerURLs, isPlainURL) {
+		return nil, status.Error(codes.InvalidArgument, "limpet: all members use TLS, so peer URLs must use https")
+	}
 	all, err := write[txn.Membership](ctx, s.proposer, &txn.MemberUpdate{ID: r.ID, PeerURLs: r.PeerURLs})
 	if err != nil {
 		return nil, err
 	}
 	return &pb.MemberUpdateResponse{Header: s.fillIDs(&pb.ResponseHeader{}), Members: wireMembers(all)}, nil
+}
+
+func isPlainURL(u string) bool {
+	return strings.HasPrefix(strings.ToLower(strings.TrimSpace(u)), "http:")
 }
 
 // LeadMemberPromote handles MemberPromote on the leader.

@@ -53,6 +53,8 @@ type Config struct {
 	Connected func(member uint64) time.Time
 	// IsRemoved reports whether the cluster is known to go on without this member; may be nil.
 	IsRemoved func() bool
+	// KeepsPeerTLS reports whether all members use TLS with each other, which a client may not end; may be nil.
+	KeepsPeerTLS func() bool
 
 	// EtcdImage does the same as Store.Image, in etcd's format; nil: clients get snapshots in limpet's format.
 	EtcdImage func(ctx context.Context, size func(bytes int64) error, w io.Writer) error

@@ -305,6 +305,11 @@ func (l *Local) CheckRestore(h peer.Hello) *peer.Refusal { return l.admission.ch
 // one at addr.
 func (l *Local) Plain(id uint64, addr string) bool { return l.peers.isPlaintext(id, addr) }
 
+// AllUseTLS reports whether this member has TLS, and no member is known to lack it.
+func (l *Local) AllUseTLS() bool {
+	return l.self.cfg.Scheme == "https" && plaintextMembers(l.self.members()) == nil
+}
+
 // Addresses returns the addresses at which a member may be found, the most likely one first.
 func (l *Local) Addresses(id uint64) []string { return l.peers.addresses(id) }
 

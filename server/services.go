@@ -106,7 +106,7 @@ func (r *replica) newAPI() *api.Server {
 		ClusterID: r.clusterID, MemberID: r.self, KeyMemory: r.keyMemory,
 		Store: r.store, Node: r.node, Hub: r.hub, Lease: r.lessor, Login: r.login, Lead: r.local.CallLeader,
 		Connected: func(member uint64) time.Time { return r.port.MemberStats(member).Since },
-		IsRemoved: r.isRemoved,
+		IsRemoved: r.isRemoved, KeepsPeerTLS: r.local.AllUseTLS,
 		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
 		CertUsers: c.ClientTLS.ClientAuth, RelaxedReconfig: !c.StrictReconfig, MaxLearners: c.MaxLearners,
 		MaxTxnOps: c.MaxTxnOps, MaxRequestBytes: c.MaxRequestBytes, QuotaBytes: c.QuotaBytes,

@@ -32,11 +32,7 @@ func (b *builtServices) serveSharedBackup(context.Context, *wrapperspb.BytesValu
 		return nil, errInNoCluster
 	}
 	shared := s.backup.shared.Load().Shared
-	isPrivate := s.env.cfg.Tokens != nil // the peer port then has TLS, except during the change to it
-	for _, m := range s.replica.node.Membership().Boards() {
-		isPrivate = isPrivate && !s.replica.local.Plain(m.ID, "")
-	}
-	if !isPrivate {
+	if s.env.cfg.Tokens == nil || !s.replica.local.AllUseTLS() {
 		shared = shared.WithoutSecrets()
 	}
 	data, err := json.Marshal(shared)
