@@ -176,7 +176,7 @@ func Open(path string) (*Dir, error) {
 	}
 	d := &Dir{path: path, lock: lock}
 	_ = removeAll(d.File(salvageNew), d.File(ReplayFolder)) // of an interrupted repair; they only take space
-	d.id, err = ReadIdentity(path)
+	d.id, err = readOwnIdentity(path)
 	if errors.Is(err, os.ErrNotExist) {
 		err = d.Save(newIdentity())
 	}

@@ -33,7 +33,7 @@ func Erase(path string) (left []string, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	switch id, err := ReadIdentity(path); {
+	switch id, err := readOwnIdentity(path); {
 	case errors.Is(err, os.ErrNotExist): // the member never started
 	case err != nil:
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"syscall"
 
 	"limpet/safefile"
@@ -37,11 +38,14 @@ func (d *Dir) giveToService() error {
 
 // giveFromRoot gives a file or folder below dir, and all that is in it, to owner if it belongs to root. The
 // owner of dir may change names there at any time. So nothing outside dir is touched, and no file that has
-// another name elsewhere.
+// another name elsewhere. It does nothing unless owner has dir already.
 func giveFromRoot(dir, name string, owner *safefile.Owner) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
+	}
+	if info, err := root.Stat("."); err != nil || !isOwnedBy(info, owner) {
+		return errors.Join(err, root.Close())
 	}
 	give := func(name string, e fs.DirEntry, err error) error {
 		if errors.Is(err, os.ErrNotExist) || err == nil && !e.IsDir() && !e.Type().IsRegular() {
@@ -67,6 +71,46 @@ func giveFromRoot(dir, name string, owner *safefile.Owner) error {
 		return errors.Join(err, f.Close())
 	}
 	return errors.Join(fs.WalkDir(root.FS(), name, give), root.Close())
+}
+
+func isOwnedBy(info fs.FileInfo, owner *safefile.Owner) bool {
+	return int(info.Sys().(*syscall.Stat_t).Uid) == owner.UID
+}
+
+// serviceOf returns the user for whom root works on a data directory, or nil.
+func serviceOf(path string) *safefile.Owner {
+	if filepath.Base(path) == StagedFolder {
+		path = filepath.Dir(path)
+	}
+	owner, _ := safefile.OwnerOf(path) // the caller has locked it
+	return owner
+}
+
+// makeLogFolder makes the folder for a new raft log outside the data directory. If root makes it, the service gets it.
+func (d *Dir) makeLogFolder(folder string) error {
+	_ = syscall.Rmdir(folder) // an interrupted call may have left it, empty and with root as its owner
+	if isPresent(folder) {
+		return nil
+	}
+	err := os.MkdirAll(folder, 0o700)
+	if owner := serviceOf(d.path); err == nil && owner != nil {
+		err = os.Lchown(folder, owner.UID, owner.GID)
+	}
+	return err
+}
+
+// readOwnIdentity is ReadIdentity for a caller that changes or removes the member's files. The service's user can write
+// any path into the identity, so root accepts only folders that this user owns.
+func readOwnIdentity(path string) (Identity, error) {
+	id, err := ReadIdentity(path)
+	owner := serviceOf(path)
+	for _, folder := range []string{id.RaftDir, id.OldRaftDir} {
+		if info, _ := os.Stat(folder); owner != nil && info != nil && !isOwnedBy(info, owner) {
+			return Identity{}, fmt.Errorf("%s names %s for the raft log, but that directory has another owner than "+
+				"%s. If it really has this member's log, give it the same owner", identityFile, folder, path)
+		}
+	}
+	return id, err
 }
 
 // isForeign reports whether a file in a data directory belongs neither to the owner of the directory

@@ -55,7 +55,7 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	if err := InspectWALDir(walDir); err != nil {
 		return "", err
 	}
-	if err := os.MkdirAll(wanted, 0o700); err != nil {
+	if err := d.makeLogFolder(wanted); err != nil {
 		return "", fmt.Errorf("--wal-dir: %s cannot be created: %w", wanted, safefile.WithoutPath(err))
 	}
 	// The folder must be durable before the identity names it.

@@ -51,7 +51,7 @@ func (d *Dir) beginRestore() error {
 	if err := InspectForRestore(d.path); err != nil { // another program may have come before the lock
 		return err
 	}
-	before, err := ReadIdentity(d.path)
+	before, err := readOwnIdentity(d.path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}

@@ -84,7 +84,7 @@ func OpenForSalvage(path string) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, lock: lock}
-	d.id, err = ReadIdentity(path)
+	d.id, err = readOwnIdentity(path)
 	if IsLost(err) {
 		d.id, d.lost, err = newIdentity(), err, nil
 	}
@@ -142,6 +142,11 @@ func (d *Dir) BeginSalvage(id Identity) (database, raftLog string, err error) {
 	work := d.File(salvageNew)
 	if err := d.AbandonSalvage(id); err != nil {
 		return "", "", err
+	}
+	if id.RaftDir != "" {
+		if err := d.makeLogFolder(newRaftLog(work, id)); err != nil {
+			return "", "", err
+		}
 	}
 	return filepath.Join(work, DatabaseFile), newRaftLog(work, id), os.Mkdir(work, 0o700)
 }
