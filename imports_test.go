@@ -23,6 +23,9 @@ type importRule struct {
 // These stand in for parts of os, sync and syscall, so every package may import them.
 const pointPackage, platformPackage = "internal/point", "internal/platform"
 
+// Any package may name a command in a message.
+const shellPackage = "internal/shell"
+
 // allowedImports has the packages of the project that each package may import. A package may only import
 // packages that are further down in this table, so there are no cycles. Add a new import here, and remove one
 // that is no longer used.
@@ -54,7 +57,7 @@ var allowedImports = []importRule{
 		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/member/settings",
 	}},
 	{"cli/internal/setup", []string{
-		"cli/internal/change", "internal/member/settings",
+		"cli/internal/change", "internal/member/settings", "cli/internal/recoverykey",
 		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
 		"cluster", "safefile", "server", "trust",
 	}},
@@ -292,6 +295,7 @@ var allowedImports = []importRule{
 	{"textfile", nil},
 	{"systemd", []string{"internal/wait"}},
 	{"internal/invariants", nil},
+	{shellPackage, nil},
 	{pointPackage, nil},
 	{platformPackage, nil},
 	{"internal/disks", nil},
@@ -366,7 +370,7 @@ func TestImportsFollowTheTable(t *testing.T) {
 		}
 		used := inProject(code[pkg])
 		for name, file := range used {
-			if !slices.Contains(allows, name) && name != pointPackage && name != platformPackage {
+			if !slices.Contains(slices.Concat(allows, []string{pointPackage, platformPackage, shellPackage}), name) {
 				t.Errorf("%s: package %s imports limpet/%s, which the table does not allow", file, pkg, name)
 			}
 		}

@@ -134,4 +134,10 @@ func TestPlainObjectsLackThePublicKey(t *testing.T) {
 	if err := m.step(t.Context(), 0); err == nil || m.last(t.Context()) != nil || len(c.place.objects) != before {
 		t.Errorf("with a key for this place: got %v and %d new objects", err, len(c.place.objects)-before)
 	}
+
+	c.encrypt()
+	c.ship()
+	if until := c.line().Summary().PlainUntil; until != 1 || !m.State().OldestIsPlain {
+		t.Errorf("got revision %d and %+v, want both to show the part that is not encrypted", until, m.State())
+	}
 }

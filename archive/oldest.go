@@ -31,7 +31,10 @@ func (w *lineWriter) noteOldest(ctx context.Context, older []int, t tree) {
 	for o := w.oldest; o != nil && ms == 0; o = t.parent(o) { // a segment without rows has no time
 		ms = o.latest
 	}
-	w.locked(func() { w.state.OldestMs, w.state.OldestHasOtherKey = ms, ms != 0 && w.oldest.key != w.cfg.Key.tag })
+	w.locked(func() {
+		w.state.OldestMs, w.state.OldestHasOtherKey = ms, ms != 0 && w.oldest.key != w.cfg.Key.tag
+		w.state.OldestIsPlain = w.state.OldestHasOtherKey && w.oldest.key == 0
+	})
 }
 
 // firstWithBase returns the oldest segment that a whole base follows, or nil.

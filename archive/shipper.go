@@ -100,6 +100,7 @@ type State struct {
 
 	OldestMs          int64 // how far back the backup reaches, Unix ms; 0: unknown. Only a member that ships updates it
 	OldestHasOtherKey bool  // that part has another key than new objects, or none
+	OldestIsPlain     bool  // that part is not encrypted, but new objects are
 }
 
 // hasPlaceOf reports whether two members ship to the same place.

@@ -13,6 +13,8 @@ type Summary struct {
 	Cluster   string `json:"cluster_id"`
 	Name      string `json:"cluster_name,omitempty"`
 	Encrypted bool   `json:"encrypted"` // its newest segment is
+	// PlainUntil is the last revision of an Encrypted line that can be read without a key; 0: there is none.
+	PlainUntil int64 `json:"unencrypted_until_revision,omitempty"`
 	// Ranges has what can be restored. Within Gaps, only the keys are exact; all else is as of the gap's end.
 	Ranges      []Range      `json:"ranges"`
 	Gaps        []Range      `json:"gaps,omitempty"`
@@ -74,6 +76,11 @@ func (l *Line) Summary() Summary {
 			g.extend(o)
 		} else {
 			g.BaseObjects, g.BaseBytes = g.BaseObjects+1, g.BaseBytes+o.bytes
+		}
+	}
+	for _, o := range all {
+		if s.Encrypted && o.key == 0 {
+			s.PlainUntil = max(s.PlainUntil, o.end.Rev)
 		}
 	}
 	var otherKey Summary

@@ -233,6 +233,8 @@ var (
 			Advise("Check that the backup can still be restored:").Run("limpet backup verify")
 	BackupUnencrypted = declare("backup-unencrypted", Backup, Note).Advise("Enable encryption:").
 				Run("limpet backup enable PLACE")
+	BackupPartlyPlain = declare("backup-partly-unencrypted", Backup, Note).
+				Advise("That data expires with the retention. To remove it now, see limpet help backup/encrypt-it.")
 	BackupDiffers = declare("backup-differs", Backup, Warning).
 			Advise("Give that member the same --backup as the other members. " +
 			"To see their destination:").Run("limpet backup status")

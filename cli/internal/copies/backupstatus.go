@@ -17,6 +17,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 )
 
 // backupStatus is the JSON form of limpet backup status.
@@ -102,10 +103,15 @@ func showBackupStatus(c *cli.Context) error {
 		if st.Contents.Unlisted > 0 && st.OldestMs > 0 {
 			printFact(&text, "", "the oldest restore point is %s", backupplace.MomentText(time.UnixMilli(st.OldestMs)))
 		}
+		if st.OldestIsPlain {
+			printFact(&text, "warning", plainPastText)
+		}
 		printMonthlyCost(&text, st.MonthlyCost)
 	}
 	return errors.Join(printer.Wrapped(c.App.Writer, text.String()), err)
 }
+
+const plainPastText = "older data in this destination is not encrypted: see limpet help backup/encrypt-it"
 
 func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 	if cost == nil {
@@ -126,12 +132,14 @@ func PrintBackupLines(w io.Writer, m *cluster.MemberReport, state string) {
 }
 
 func printFact(w io.Writer, name, format string, args ...any) {
-	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, fmt.Sprintf(format, args...))
+	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, shell.Filter(fmt.Sprintf(format, args...)))
 }
 
 func printSummary(w io.Writer, s archive.Summary) {
 	encryption := "not encrypted"
-	if s.Encrypted {
+	if s.PlainUntil > 0 {
+		encryption = fmt.Sprintf("encrypted only after revision %d", s.PlainUntil)
+	} else if s.Encrypted {
 		encryption = "encrypted"
 	}
 	printFact(w, "cluster", "%s: %s in %s, %s",

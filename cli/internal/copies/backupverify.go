@@ -106,6 +106,9 @@ func (s backupCluster) printChecks(w io.Writer) {
 	} else if len(s.Ranges) > 0 {
 		printFact(w, "checked", "all hashes; to test a restore and check the files, give --recovery-key-file")
 	}
+	if s.PlainUntil > 1 { // the first revision has no keys
+		printFact(w, "warning", plainPastText)
+	}
 	if s.LacksSecretsKey {
 		printFact(w, "warning", "no file in this backup decrypts all k3s Secrets; see limpet help k3s/encrypt-secrets")
 	}

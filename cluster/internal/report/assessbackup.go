@@ -40,7 +40,10 @@ func (r *Report) assessBackup() {
 		r.add(finding.BackupUnproven.New("The backup was last verified " + durationText(age) + " ago."))
 	}
 	encryption := ""
-	if r.Backup != nil && r.Backup.PublicKey != "" {
+	if b.OldestIsPlain {
+		r.add(finding.BackupPartlyPlain.New("New changes are encrypted, but anyone who can read the backup " +
+			"can still restore its older data, including Secrets."))
+	} else if r.Backup != nil && r.Backup.PublicKey != "" {
 		encryption = " It is encrypted."
 	} else if r.Backup != nil {
 		text := "The backup is not encrypted. Anyone who can read it can read all keys, including Secrets."

@@ -151,6 +151,7 @@ type BackupReport struct {
 
 	OldestMs          int64 `json:"oldest_ms,omitempty"`
 	OldestHasOtherKey bool  `json:"oldest_has_other_key,omitempty"`
+	OldestIsPlain     bool  `json:"oldest_is_plain,omitempty"` // that part is not encrypted, but new changes are
 }
 
 // hasPlaceOf reports whether two members ship to the same place.
