@@ -577,6 +577,7 @@ set_own_flag() {
 	case "$2" in '' | --*) fatal "$1 needs a value; see install.sh --help" ;; esac
 	case "$1" in
 	--witness) INVITE=$2 ;;
+	--notify-url) export LIMPET_NOTIFY_URL="$2" ;; # sudo would log an argument
 	--user-id)
 		case "$2" in *[!0-9]*) fatal "--user-id is \"$2\", want a number" ;; esac
 		USER_ID=$2
@@ -1028,6 +1029,8 @@ main() {
 		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
 		--image) IMAGE=true SKIP_START=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
+		--notify-url=?*) set_own_flag --notify-url "${word#*=}" ;;
+		--notify-url) case "${1:-}" in *://*) flag=$word ;; *) set -- "$@" "$word" ;; esac ;;
 		--witness=* | --user-id=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --user-id | --restore-* | --recovery-key-file) flag=$word ;;
 		--k3s) WITH_K3S=true ;;

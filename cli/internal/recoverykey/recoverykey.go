@@ -2,6 +2,7 @@
 package recoverykey
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -35,12 +36,10 @@ func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
 	switch {
 	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
 		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
-	case file == "-" && printer.IsTerminal(os.Stdin):
-		var text string
-		text, err = Ask(c.Context, "Paste the recovery key, and press Enter. It is not shown.")
-		data = []byte(text)
 	case file == "-":
-		data, err = io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
+		var text string
+		text, err = ReadInput(c.Context, "Paste the recovery key, and press Enter. It is not shown.")
+		data = []byte(text)
 	case file != "":
 		data, err = textfile.Read(file)
 	default:
@@ -55,4 +54,13 @@ func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
 	return keys, nil
+}
+
+// ReadInput is Ask on a terminal, and otherwise returns the text of the standard input.
+func ReadInput(ctx context.Context, prompt string) (string, error) {
+	if printer.IsTerminal(os.Stdin) {
+		return Ask(ctx, prompt)
+	}
+	data, err := io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
+	return strings.TrimSpace(string(textfile.Decode(data))), err
 }

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -52,6 +54,7 @@ func ConfigCommand() *cli.Command {
 				"refused if it would stop the cluster. Without flags, the command only checks the file.\n\n" +
 				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
 				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
+				"    limpet config set --restart --notify-url -      (asks for the URL, which is a secret)\n" +
 				"    limpet config set --unset join\n" +
 				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
@@ -157,6 +160,9 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	if err := ch.CheckSpelling(all, c.StringSlice("unset")...); err != nil {
 		return err
 	}
+	if err := askNotifyURL(c); err != nil {
+		return err
+	}
 	if err := ch.SetFlags(c, all); err != nil {
 		return err
 	}
@@ -192,4 +198,16 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 		"file": file, "changes": ch.Changes, "dry_run": o.DryRun, "restarted": o.Restart && !o.DryRun,
 	}
 	return program.PrintResult(c, result, "") // Apply has printed the text
+}
+
+// askNotifyURL replaces --notify-url - by the standard input.
+func askNotifyURL(c *cli.Context) error {
+	if c.String(serverflags.NotifyURLFlag) != "-" {
+		return nil
+	}
+	url, err := recoverykey.ReadInput(c.Context, "Paste the webhook's URL, and press Enter. It is not shown.")
+	if err != nil || url == "" {
+		return cmp.Or(err, errors.New("--notify-url: the input is empty; --unset notify-url removes the webhook"))
+	}
+	return c.Set(serverflags.NotifyURLFlag, url)
 }

@@ -428,7 +428,7 @@ func (c *Config) checkWebhook() error {
 	case c.NotifyURL != "" && c.NotifyURLFile != "":
 		return errors.New("--notify-url and --notify-url-file are both given; give one")
 	case strings.Contains(c.NotifyURLFile, ":/"):
-		return errors.New("--notify-url-file needs the name of a file; give the URL itself with --notify-url")
+		return errors.New("--notify-url-file needs the name of a file; give the URL itself in LIMPET_NOTIFY_URL")
 	case c.NotifyURL != "":
 		return CheckNotifyURL(c.NotifyURL)
 	}
