@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/internal/shell"
 )
 
 // Each script begins with functions that do not depend on the commands. The scripts of urfave/cli are not used:
@@ -156,9 +157,6 @@ func flagCompletionOf(f cli.Flag) flagCompletion {
 // withHyphens returns a flag as it is typed: -o or --output.
 func withHyphens(name string) string { return strings.Repeat("-", min(2, len(name))) + name }
 
-// shellQuote returns s in single quotes, for bash and zsh.
-func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-
 func writeBash(w io.Writer, all []commandCompletion) {
 	fmt.Fprint(w, bashFunctions, "_limpet_words() {\n\tcommands='' flags='' arguments=''\n\tcase $1 in\n")
 	for _, c := range all {
@@ -176,10 +174,11 @@ func writeBash(w io.Writer, all []commandCompletion) {
 		}
 		var patterns []string
 		for _, path := range c.paths {
-			patterns = append(patterns, shellQuote(path))
+			patterns = append(patterns, shell.Quoted(path))
 		}
 		fmt.Fprintf(w, "\t%s)\n\t\tcommands=%s\n\t\tflags=%s\n\t\targuments=%s\n\t\t;;\n", strings.Join(patterns, " | "),
-			shellQuote(strings.Join(commands, " ")), shellQuote(strings.Join(flags, " ")), shellQuote(strings.Join(c.arguments, ",")))
+			shell.Quoted(strings.Join(commands, " ")), shell.Quoted(strings.Join(flags, " ")),
+			shell.Quoted(strings.Join(c.arguments, ",")))
 	}
 	fmt.Fprint(w, "\tesac\n}\n")
 }
@@ -198,7 +197,7 @@ func writeZsh(w io.Writer, all []commandCompletion) {
 			fmt.Fprint(w, "\t_arguments -s")
 			writeZshFlags(w, c.flags)
 			if len(c.arguments) > 0 {
-				fmt.Fprintf(w, " \\\n\t\t%s", shellQuote("*:argument:"+zshValues(c.arguments)))
+				fmt.Fprintf(w, " \\\n\t\t%s", shell.Quoted("*:argument:"+zshValues(c.arguments)))
 			}
 			fmt.Fprint(w, "\n}\n\n")
 			continue
@@ -206,7 +205,7 @@ func writeZsh(w io.Writer, all []commandCompletion) {
 		fmt.Fprint(w, "\tlocal curcontext=$curcontext state line\n\tlocal -a commands=(\n")
 		for _, sub := range c.subcommands {
 			for _, name := range sub.names {
-				fmt.Fprintf(w, "\t\t%s\n", shellQuote(name+":"+zshText.Replace(sub.usage)))
+				fmt.Fprintf(w, "\t\t%s\n", shell.Quoted(name+":"+zshText.Replace(sub.usage)))
 			}
 		}
 		fmt.Fprint(w, "\t)\n\t_arguments -C")
@@ -231,7 +230,7 @@ func writeZshFlags(w io.Writer, flags []flagCompletion) {
 			} else if f.value {
 				spec += ":value:" + zshValues(f.values)
 			}
-			fmt.Fprintf(w, " \\\n\t\t%s", shellQuote(spec))
+			fmt.Fprintf(w, " \\\n\t\t%s", shell.Quoted(spec))
 		}
 	}
 }
@@ -254,7 +253,7 @@ func writeFish(w io.Writer, all []commandCompletion) {
 	fmt.Fprint(w, fishFunctions, "set -g __limpet_commands")
 	for _, c := range all[1:] {
 		for _, path := range c.paths {
-			fmt.Fprintf(w, " %s", shellQuote(path))
+			fmt.Fprintf(w, " %s", shell.Quoted(path))
 		}
 	}
 	fmt.Fprintln(w)

@@ -24,6 +24,7 @@ import (
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -131,7 +132,8 @@ func memberAdd(ctx context.Context, c *cli.Context, client *clientv3.Client) err
 		}
 	}
 	_, err = fmt.Fprintf(c.App.Writer, "member %x was added; start it with\n\n    limpet server --name %s --initial-cluster-state existing \\\n      --initial-advertise-peer-urls %s \\\n      --initial-cluster %s\n",
-		resp.Member.ID, c.Args().First(), strings.Join(resp.Member.PeerURLs, ","), strings.Join(initial, ","))
+		resp.Member.ID, shell.Word(c.Args().First()), shell.Word(strings.Join(resp.Member.PeerURLs, ",")),
+		shell.Word(strings.Join(initial, ",")))
 	return err
 }
 
@@ -168,7 +170,7 @@ func memberRemove(ctx context.Context, c *cli.Context, client *clientv3.Client) 
 	if _, err := client.MemberRemove(ctx, m.ID); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, was removed permanently\n", m.ID, m.Name)
+	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, was removed permanently\n", m.ID, shell.Filter(m.Name))
 	return err
 }
 
@@ -180,7 +182,7 @@ func memberPromote(ctx context.Context, c *cli.Context, client *clientv3.Client)
 	if _, err := client.MemberPromote(ctx, m.ID); err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, is now a voter\n", m.ID, m.Name)
+	_, err = fmt.Fprintf(c.App.Writer, "member %x, %s, is now a voter\n", m.ID, shell.Filter(m.Name))
 	return err
 }
 
@@ -276,7 +278,7 @@ func writeMembers(w io.Writer, members []*pb.Member) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(tw, "MEMBER\tID\tROLE\tPEERS AT\tCLIENTS AT")
 	for _, m := range members {
-		name, role := m.Name, "voter"
+		name, role := shell.Filter(m.Name), "voter"
 		switch {
 		case m.Name == "":
 			name, role = "-", "not started"

@@ -14,6 +14,7 @@ import (
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/shell"
 	"limpet/server"
 	"limpet/textfile"
 	"limpet/trust"
@@ -155,7 +156,7 @@ func rotate(ctx context.Context, w io.Writer, admin *server.Admin) error {
 
 // rotationText returns how far the rotation is.
 func rotationText(r *cluster.Report) string {
-	who := strings.Join(r.RotationWaitsFor(), ", ")
+	who := shell.Filter(strings.Join(r.RotationWaitsFor(), ", "))
 	switch {
 	case r.Rotation == nil:
 		return "this member has not received the new token yet"
@@ -183,5 +184,7 @@ func writeToken(w io.Writer, dir, token string) {
 	if token != "" {
 		text = "limpet: this member starts a new cluster. Other members need this token to join: " + token + "\n"
 	}
-	_, _ = fmt.Fprintf(w, text+"limpet: The token is stored in %s/token. To print it: limpet token show --data-dir %s\n", strings.TrimSuffix(dir, "/"), dir)
+	_, _ = fmt.Fprintf(w, text+"limpet: The token is stored in %s/token. "+
+		"To print it: limpet token show --data-dir %s\n",
+		strings.TrimSuffix(dir, "/"), shell.Word(dir))
 }

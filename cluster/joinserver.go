@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/member/keymemory"
+	"limpet/internal/shell"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -221,7 +222,8 @@ func (j *joinServer) newMember(ctx context.Context, n *raftfsm.Node, ms *raftfsm
 	}
 	if !j.self.cfg.AutoAdd && newMember.Replaces == 0 {
 		return nil, fmt.Errorf("limpet: the cluster has no member with the peer URLs %v; add it first: "+
-			"etcdctl member add %s --peer-urls=%s", req.PeerURLs, req.Name, cmp.Or(req.PeerURLs...))
+			"etcdctl member add %s --peer-urls=%s",
+			req.PeerURLs, shell.Word(req.Name), shell.Word(cmp.Or(req.PeerURLs...)))
 	}
 	if m := j.memberNamed(ms, req.Name); m != nil && newMember.Replaces == 0 {
 		switch {

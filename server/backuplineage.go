@@ -9,6 +9,7 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/internal/finding"
+	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
 
@@ -44,10 +45,10 @@ func (b *continuousBackup) reportLineage(o Backup, l archive.Lineage) {
 		b.log.End(finding.DataOlder)
 		b.log.End(finding.SecondWriter)
 	case l.IsOlder:
-		restore := fmt.Sprintf("limpet restore --place %q --cluster %s",
-			backup.FullPlace(o.Place, b.cfg.Snapshots.S3), l.Left)
+		place := backup.FullPlace(o.Place, b.cfg.Snapshots.S3)
+		restore := shell.Line("limpet", "restore", "--place", place, "--cluster", l.Left)
 		if b.cfg.Service.Name != "limpet" {
-			restore += fmt.Sprintf(" --data-dir %q", b.cfg.DataDir)
+			restore += " --data-dir " + shell.Word(b.cfg.DataDir)
 		}
 		if o.PublicKey != "" {
 			restore += " --recovery-key-file FILE"

@@ -12,7 +12,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
-	"limpet/server/internal/offline"
+	"limpet/server/datadir"
 )
 
 // askBoardsEvery is the pause between two searches for another board.
@@ -55,7 +55,7 @@ func (p *peering) noteDamagedLog(index uint64) {
 		}
 		return nil
 	})
-	p.local.SetDamagedLog(term, index, offline.SalvageCommand(p.cfg.DataDir))
+	p.local.SetDamagedLog(term, index, datadir.SalvageCommand(p.cfg.DataDir))
 }
 
 // warnOfOtherHistory warns as long as the data directory has a database whose writes the cluster has lost.

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"limpet/internal/shell"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
@@ -41,7 +42,7 @@ func AskDatabase(ctx context.Context, dir, sql string, a Answer) error {
 func AskSnapshot(ctx context.Context, file, sql string, a Answer) error {
 	if filepath.Base(file) == datadir.DatabaseFile && datadir.HasMember(filepath.Dir(file)) == nil {
 		return fmt.Errorf("%s belongs to a data directory, and may lack the newest changes: use --data-dir %s", file,
-			filepath.Dir(file))
+			shell.Word(filepath.Dir(file)))
 	}
 	if info, err := os.Stat(file + "-wal"); err == nil && info.Size() > 0 {
 		return fmt.Errorf("%s has its newest changes in %s-wal; copy it with sqlite3 %s '.backup NEW', "+

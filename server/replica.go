@@ -25,7 +25,6 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
-	"limpet/server/internal/offline"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/watch"
@@ -217,7 +216,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		V2EventBytes:   keymemory.V2EventBytes(c.Plan().Keys),
 		MemoryBytes:    c.Plan().Store / 4,
 		Fetch:          a.local.FetchEntries,
-		SalvageCommand: offline.SalvageCommand(c.DataDir),
+		SalvageCommand: datadir.SalvageCommand(c.DataDir),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {

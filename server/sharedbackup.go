@@ -18,6 +18,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/shell"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 )
@@ -141,7 +142,7 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
 	if list := strings.Join(missing, ","); list != "" {
 		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If these files exist on that node, include them:")
-		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + finding.Quote(list))
+		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + shell.Word(list))
 		h.Findings = append(h.Findings, kind.New("The backup does not include "+list+" from "+finding.ThisMember+"."))
 	}
 	shared := b.shared.Load()

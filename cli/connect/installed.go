@@ -19,6 +19,7 @@ import (
 
 	"limpet/cli/serverflags"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -201,7 +202,7 @@ func DataDir(c *cli.Context) (string, error) {
 	}
 	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); dir != "" && err == nil {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: using the installed member, in %s; "+
-			"for the member in this directory, give --data-dir %s\n", m.Config.DataDir, dir)
+			"for the member in this directory, give --data-dir %s\n", m.Config.DataDir, shell.Word(dir))
 	}
 	return m.Config.DataDir, nil
 }

@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"limpet/api/keyhistory"
-	"limpet/cli/internal/program"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 )
 
 // maxListedKeys is the number of keys of a list that are printed without --dry-run. Keys with a note are not counted.
@@ -28,7 +28,7 @@ func (r *reverter) scopeText() string {
 	case r.scope.Namespace != "":
 		return "the namespace " + r.scope.Namespace
 	case r.scope.Prefix:
-		return "the prefix " + program.ShellWord(r.scope.Key)
+		return "the prefix " + shell.Word(r.scope.Key)
 	}
 	return printer.Printable(r.scope.Key)
 }
@@ -204,7 +204,7 @@ func (r *reverter) resultText(complete bool) string {
 func kubectlCommand(advice revert.Advice) string {
 	command := printer.ForUser("kubectl")
 	for _, word := range advice.Command {
-		command += " " + program.ShellWord(word)
+		command += " " + shell.Word(word)
 	}
 	return command
 }
@@ -334,7 +334,7 @@ func (r *reverter) commandLine(words []string, rev int64, flags []string) string
 		words = append(slices.Delete(words, 1, 2), "--", key)
 	}
 	for i := range words {
-		words[i] = program.ShellWord(words[i])
+		words[i] = shell.Word(words[i])
 	}
 	return printer.ForUser("limpet ") + strings.Join(words, " ")
 }

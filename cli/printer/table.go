@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"limpet/internal/shell"
 )
 
 // ScreenWidth is the maximum width of a table. It leaves room for the prompt of a serial console.
@@ -50,7 +52,7 @@ func (t Table) Print(w io.Writer, cut ...int) error {
 			}
 			fmt.Fprintf(&line, "%-*s", widths[i]+columnGap, cell)
 		}
-		if _, err := fmt.Fprintln(w, strings.TrimRight(line.String(), " ")); err != nil {
+		if _, err := fmt.Fprintln(w, shell.Filter(strings.TrimRight(line.String(), " "))); err != nil {
 			return err
 		}
 	}
@@ -70,7 +72,7 @@ func Wrapped(w io.Writer, text string) error {
 		}
 		text = strings.Join(lines, "\n")
 	}
-	_, err := io.WriteString(w, text)
+	_, err := io.WriteString(w, shell.Filter(text))
 	return err
 }
 

@@ -8,12 +8,13 @@
 package finding
 
 import (
-	"regexp"
 	"slices"
 	"sort"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"limpet/internal/shell"
 )
 
 // Level says how bad a finding is.
@@ -149,17 +150,7 @@ func Sentence(text string, names ...string) string {
 }
 
 // EnableBackup returns the command that enables the backup in a place.
-func EnableBackup(place string) string { return "limpet backup enable " + Quote(place) }
-
-// Quote returns a text as one word of a Command.
-func Quote(text string) string {
-	if !needsQuotes.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-}
-
-var needsQuotes = regexp.MustCompile(`[^\w/.@:+-]|^$`)
+func EnableBackup(place string) string { return shell.Line("limpet", "backup", "enable", place) }
 
 // WaitsForClosedPort begins the reason of a member that does not join a k3s cluster. install.sh acts on it.
 const WaitsForClosedPort = "for its client port to be closed"

@@ -92,7 +92,7 @@ func ReadIdentity(path string) (Identity, error) {
 	file := identityIn(path)
 	data, err := file.Read()
 	if damage.IsLost(err) {
-		return Identity{}, fmt.Errorf("%w, and has no good copy: run limpet check --salvage --data-dir %s", err, path)
+		return Identity{}, fmt.Errorf("%w, and has no good copy: run %s", err, SalvageCommand(path))
 	}
 	if err != nil {
 		return Identity{}, err

@@ -10,6 +10,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
+	"limpet/internal/shell"
 	"limpet/safefile"
 )
 
@@ -70,7 +71,7 @@ func CheckNoSalvage(path string) error {
 	if !isPresent(filepath.Join(path, salvageReady)) {
 		return nil
 	}
-	return fmt.Errorf("a salvage did not finish on %s: run limpet check --salvage --data-dir %[1]s", path)
+	return fmt.Errorf("a salvage did not finish on %s: run %s", path, SalvageCommand(path))
 }
 
 // OpenForSalvage locks a directory whose identity may be lost or missing. Then LostIdentity returns why, and Identity
@@ -95,6 +96,11 @@ func OpenForSalvage(path string) (*Dir, error) {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return d, nil
+}
+
+// SalvageCommand returns the command that salvages a data directory.
+func SalvageCommand(path string) string {
+	return shell.Line("limpet", "check", "--salvage", "--data-dir", path)
 }
 
 // IsLost reports whether an error from reading a small file means that it is missing, or damaged with no good copy.

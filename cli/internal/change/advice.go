@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"limpet/cli/internal/k3s"
-	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/disks"
@@ -22,6 +21,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/othertoken"
 	"limpet/internal/platform"
+	"limpet/internal/shell"
 	"limpet/internal/wait"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -160,12 +160,13 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 		token = "TOKEN"
 		c.info("Run this command on the next node. Replace TOKEN with the output of limpet token show on this node:")
 	}
+	variables := shell.New().Set("LIMPET_TOKEN", shell.Literal(token))
 	if chosen := k3s.Installed().ChosenToken(); c.old.K3s && chosen != "" && installer("TERMINAL") != "" {
-		token += " K3S_TOKEN=" + program.ShellWord(chosen)
+		variables = variables.Set("K3S_TOKEN", shell.Literal(chosen))
 	} else if c.old.K3s && chosen != "" {
-		token += ` K3S_TOKEN="${K3S_TOKEN:?}"`
+		variables = variables.Set("K3S_TOKEN", shell.FromVariable("K3S_TOKEN"))
 	}
-	c.say("\n    %sLIMPET_TOKEN=%s %s %s\n", installer("PIPE"), token, installer("SCRIPT"), flags)
+	c.say("\n    %s%v %s %s\n", installer("PIPE"), variables, installer("SCRIPT"), shell.Line(flags...))
 }
 
 // k3sUserID is the ID that install.sh --k3s gives to the service's user.
@@ -173,36 +174,36 @@ const k3sUserID = 800
 
 // nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have. They
 // have no backup settings: the board gets those from its cluster, and a line may be run again after they have changed.
-func (c installation) nextBoardFlags() (flags string, boards int) {
-	flags, boards = "--join "+program.ShellWord(c.joinAddress()), 3
+func (c installation) nextBoardFlags() (flags []string, boards int) {
+	flags, boards = []string{"--join", c.joinAddress()}, 3
 	keys := []string{"witness-address", "cluster-name", "quota-backend-bytes"}
 	if c.old.BootstrapExpect > 1 && installer("RESTORE_FROM") == "" { // after a restore, the cluster exists already
-		flags, boards = "--bootstrap-expect "+strconv.Itoa(c.old.BootstrapExpect), c.old.BootstrapExpect
+		flags, boards = []string{"--bootstrap-expect", strconv.Itoa(c.old.BootstrapExpect)}, c.old.BootstrapExpect
 		keys = append(keys, "join")
 		if c.old.ExpectWitness {
-			flags += " --expect-witness"
+			flags = append(flags, "--expect-witness")
 		}
 	}
 	stored := c.Flags()
 	for _, key := range keys {
 		if stored[key] != "" {
-			flags += " --" + key + " " + program.ShellWord(stored[key])
+			flags = append(flags, "--"+key, stored[key])
 		}
 	}
 	hasK3s := installer("K3S") != "" || c.old.K3s
 	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
 		if isDefault := hasK3s && c.Owner.UID == k3sUserID; !isDefault { // all boards write to that directory
-			flags += " --user-id " + strconv.Itoa(c.Owner.UID)
+			flags = append(flags, "--user-id", strconv.Itoa(c.Owner.UID))
 		}
 	}
 	if hasK3s {
-		flags += " --k3s"
+		flags = append(flags, "--k3s")
 	}
 	return flags, boards
 }
 
 // JoinFlags returns the flags of install.sh for a board that joins the running k3s cluster with the report r.
-func (c *Change) JoinFlags(r *cluster.Report) string {
+func (c *Change) JoinFlags(r *cluster.Report) []string {
 	c.old.BootstrapExpect, c.old.K3s = 0, true
 	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
 	flags, _ := installation{c}.nextBoardFlags()

@@ -72,7 +72,7 @@ func TestNextBoardFlags(t *testing.T) {
 	} {
 		c, _ := installed(t, strings.Split(lines, "; ")...)
 		c.Owner = &safefile.Owner{UID: 998}
-		if got, _ := c.nextBoardFlags(); withoutHost(got) != want {
+		if got, _ := c.nextBoardFlags(); withoutHost(strings.Join(got, " ")) != want {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}
 	}

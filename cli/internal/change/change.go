@@ -17,6 +17,7 @@ import (
 
 	"limpet/cli/serverflags"
 	"limpet/internal/fileutil"
+	"limpet/internal/shell"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/systemd"
@@ -114,7 +115,9 @@ func (c *Change) beside(name string) string {
 	return path
 }
 
-func (c *Change) say(format string, args ...any) { _, _ = fmt.Fprintf(c.out, format+"\n", args...) }
+func (c *Change) say(format string, args ...any) {
+	_, _ = fmt.Fprintln(c.out, shell.Filter(fmt.Sprintf(format, args...)))
+}
 
 func (c *Change) warn(format string, args ...any) {
 	_, _ = fmt.Fprintf(c.warnings, "limpet: warning: "+format+"\n", args...)

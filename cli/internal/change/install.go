@@ -14,6 +14,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cluster"
 	"limpet/internal/fileutil"
+	"limpet/internal/shell"
 	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/trust"
@@ -178,7 +179,7 @@ func (c installation) checkDisk(key, dir, old string) error {
 	if hasLostData && isUnprepared(dir) && mayBeElsewhere && dir != c.defaultDataDir() {
 		return fmt.Errorf("the member's data is not in %s: mount its disk, or set --data-dir to the directory that "+
 			"contains the data. To start without the data, first run as root: install -d -m 700 -o %s -g %[2]s %[1]s",
-			dir, c.Service.User)
+			shell.Word(dir), c.Service.User)
 	}
 	return nil
 }

@@ -29,6 +29,7 @@ import (
 	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/shell"
 	"limpet/internal/wait"
 	"limpet/server"
 )
@@ -93,7 +94,7 @@ func shareOwnFlags(c *cli.Context, place string) error {
 		return err
 	}
 	if backup.FullPlace(running.Flags["backup"], backup.S3{}) != backup.FullPlace(place, backup.S3{}) {
-		return fmt.Errorf("first restart the member with --backup %s", finding.Quote(place))
+		return fmt.Errorf("first restart the member with --backup %s", shell.Word(place))
 	}
 	if err := admin.ShareBackup(c.Context); err != nil {
 		return err

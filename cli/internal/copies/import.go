@@ -24,6 +24,7 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/internal/member/settings"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 	"limpet/migrate"
 	"limpet/server"
 )
@@ -253,7 +254,8 @@ func printImport(w io.Writer, r importReport, output string) error {
 		return err
 	}
 	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
-	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with limpet server --data-dir %s\n", r.DataDir, r.ClusterID, r.MemberRevision, r.DataDir)
+	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with %s\n",
+		r.DataDir, r.ClusterID, r.MemberRevision, shell.Line("limpet", "server", "--data-dir", r.DataDir))
 	_, _ = fmt.Fprintln(w, "Do not import on other members: they join this one with empty data directories.")
 	printRevisionNotes(w, r.RevisionNotes, r.RevisionWarnings)
 	if err == nil && r.MemberRevision > r.Revision {

@@ -14,6 +14,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -110,6 +111,7 @@ func printSurvey(w io.Writer, s *server.Survey, output string) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintf(tw, "cluster %s\nMEMBER\tID\tLAST TERM\tLAST INDEX\t\n", s.Cluster)
 	for _, m := range s.Members {
+		m.Name, m.Address = shell.Filter(m.Name), shell.Filter(m.Address)
 		var notes []string
 		if m.Here {
 			notes = append(notes, "this member")

@@ -10,10 +10,10 @@ import (
 
 	"limpet/archive"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/fileutil"
 	"limpet/internal/member/kubeservers"
+	"limpet/internal/shell"
 )
 
 // restoresK3s reports whether a new disk gets the files of k3s, and not only those that the user has named.
@@ -103,7 +103,7 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 		isForeign := strings.HasPrefix(path, "/home/") || fileutil.MissingMount("/", path, fileutil.InMnt) != ""
 		if err != nil && isForeign && len(files.Files(path)) == 1 {
 			r.result.warn(fmt.Sprintf("%s was not restored. Mount or create its directory, and run: sudo limpet "+
-				"restore --cluster %s --recovery-key-file - --files %s", path, cluster, program.ShellWord(path)))
+				"restore --cluster %s --recovery-key-file - --files %s", path, cluster, shell.Word(path)))
 			delete(files, path)
 		}
 	}

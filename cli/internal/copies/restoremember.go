@@ -19,6 +19,7 @@ import (
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -31,7 +32,7 @@ func k3sConfigCommand(folder string) string {
 	if k3s.Installed().SingleServer() {
 		command += " --single-server"
 	}
-	return fmt.Sprintf("%s --certs %s --out %[2]s/config.yaml.d/limpet.yaml", command, folder)
+	return command + " " + shell.Line("--certs", folder, "--out", folder+"/config.yaml.d/limpet.yaml")
 }
 
 func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.SettingsWarnings, text) }
@@ -191,7 +192,7 @@ func (r *backupRestore) checkK3sCertificates() {
 		restored, err := os.ReadFile(path)
 		if err == nil && !bytes.Equal(certificateKey(restored), certificateKey(own)) {
 			r.result.warn("the restored k3s certificates do not match this member's token. Once the member runs, " +
-				"create new ones: " + k3sConfigCommand(printer.Printable(filepath.Dir(path))))
+				"create new ones: " + k3sConfigCommand(filepath.Dir(path)))
 		}
 	}
 }

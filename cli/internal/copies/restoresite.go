@@ -8,6 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/internal/shell"
 	"limpet/internal/site"
 	"limpet/server"
 )
@@ -71,9 +72,9 @@ func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool) string {
 	if os.Getenv("INSTALL_LIMPET_STARTS") != "" {
 		command = "sh install.sh"
 	}
-	flags := " --join " + host
+	flags := " --join " + shell.Word(host)
 	if clusterName != "" {
-		flags += " --cluster-name " + clusterName
+		flags += " --cluster-name " + shell.Word(clusterName)
 	}
 	return strings.Join([]string{
 		"To join the cluster, get TOKEN from limpet token show on one of its nodes, and run: " +

@@ -20,6 +20,7 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -156,7 +157,7 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 			"The new cluster has no backup until a member has these settings:\n")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.OldBackup)) {
-		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, printer.Printable(r.OldBackup[name]))
+		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, shell.Word(r.OldBackup[name]))
 	}
 	if isStarted {
 		return nil
@@ -181,6 +182,6 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 			"Members that join it need an empty data directory and that token\n" +
 			"(limpet token show --data-dir %s). Without a token, add them with limpet member add.\n"
 	}
-	_, err := fmt.Fprintf(w, text, cfg.DataDir)
+	_, err := fmt.Fprintf(w, text, shell.Word(cfg.DataDir))
 	return err
 }

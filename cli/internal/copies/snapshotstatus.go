@@ -11,6 +11,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/printer"
+	"limpet/internal/shell"
 )
 
 // showSnapshot checks a snapshot, and prints what it has.
@@ -73,6 +74,6 @@ func contentRows(title string, c *backup.Contents) [][2]string {
 		{"snapshot", title}, {"hash", hash}, {"sha256", c.SHA256}, {"file", kept + encryptedText(c)},
 		{"database", printer.SizeText(c.Bytes)}, {"revision", fmt.Sprint(c.Revision)}, {"keys", fmt.Sprint(c.Keys)},
 		{"versions", fmt.Sprint(c.Versions)}, {"compacted", compacted}, {"raft index", fmt.Sprint(c.Index)},
-		{"cluster", c.Cluster}, {"members", strings.Join(c.Members, ", ")},
+		{"cluster", c.Cluster}, {"members", shell.Filter(strings.Join(c.Members, ", "))},
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -283,7 +284,7 @@ func (e *examination) checkConfig(level finding.Level) {
 		e.configErr = validated.Validate()
 	}
 	if e.configErr != nil && !errors.Is(e.configErr, os.ErrPermission) {
-		e.add(finding.SettingsInvalid.At(level).Run("limpet config set --file "+e.file),
+		e.add(finding.SettingsInvalid.At(level).Run(shell.Line("limpet", "config", "set", "--file", e.file)),
 			finding.Sentence(fmt.Sprintf("The member cannot start with %s: %v", e.file, e.configErr)))
 	}
 }

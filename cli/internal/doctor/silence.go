@@ -19,6 +19,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
+	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
 
@@ -49,7 +50,8 @@ func (e *examination) explainSilence(holder process) {
 		e.explainService()
 		return
 	}
-	e.add(finding.MemberStopped.Run("limpet check --data-dir "+e.dir), "No member is running in "+e.dir+".")
+	e.add(finding.MemberStopped.Run(shell.Line("limpet", "check", "--data-dir", e.dir)),
+		"No member is running in "+e.dir+".")
 }
 
 func (e *examination) explainHolder(holder process) {
@@ -71,11 +73,11 @@ func (e *examination) explainHolder(holder process) {
 func (e *examination) checkDataDir() {
 	problem := func(kind finding.Kind, text string) { e.add(kind, finding.Sentence(text)) }
 	if mount := fileutil.MissingMount(root, e.dir, fileutil.EmptyInMnt); mount != "" {
-		problem(finding.DiskNotMounted.Run("mount "+mount),
+		problem(finding.DiskNotMounted.Run(shell.Line("mount", mount)),
 			"The data directory "+e.dir+" is on "+mount+", which is not mounted")
 		return
 	}
-	check := "limpet check --data-dir " + e.dir
+	check := shell.Line("limpet", "check", "--data-dir", e.dir)
 	unrepaired := damage.OpenHistory(e.dir, slog.New(slog.DiscardHandler)).Summary().Unrepaired
 	switch id, err := datadir.ReadIdentity(e.dir); {
 	case damage.IsLost(err):
@@ -96,10 +98,10 @@ func (e *examination) checkDataDir() {
 	case space.ReadOnly:
 		problem(finding.DataDirReadOnly, "The file system of "+e.dir+" is read-only")
 	case space.NoInodes || space.Free < fileutil.MinSpare:
-		problem(finding.DataDirFull.Run("df -h "+e.dir), "The disk of "+e.dir+" is full")
+		problem(finding.DataDirFull.Run(shell.Line("df", "-h", e.dir)), "The disk of "+e.dir+" is full")
 	}
 	if file, owner := e.foreignFile(); file != "" {
-		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, e.dir)),
+		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, shell.Word(e.dir))),
 			fmt.Sprintf("The member runs as the user %s, who does not own %s", owner, file))
 	}
 }

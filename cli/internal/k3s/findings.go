@@ -9,6 +9,7 @@ import (
 
 	"limpet/certs"
 	"limpet/internal/finding"
+	"limpet/internal/shell"
 )
 
 // AsFindings returns the results of Datastore.Problems as findings. They are warnings, since the cluster works.
@@ -67,7 +68,7 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 			"These elections cause most of the writes while k3s is idle."
 		waste := finding.K3sWastesWrites.New(text)
 		if d.file == d.ownFile() { // another file has other settings, which --out would replace
-			waste.Command = "limpet k3s-config --force --single-server --out " + d.file
+			waste.Command = "limpet k3s-config --force --single-server --out " + shell.Word(d.file)
 		}
 		list = append(list, waste)
 	}

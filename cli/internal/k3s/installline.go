@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"limpet/cli/internal/program"
 	"limpet/cli/printer"
+	"limpet/internal/shell"
 	"limpet/safefile"
 	"limpet/textfile"
 )
@@ -67,11 +67,12 @@ var (
 	k3sVariable = regexp.MustCompile(`^K3S_[A-Z_]+$`)
 )
 
-// installLine collects the parts of a command that installs k3s. Its variables and arguments are quoted for a shell.
+// installLine collects the parts of a command that installs k3s.
 type installLine struct {
 	Install
-	d                      Datastore
-	variables, args, notes []string
+	d       Datastore
+	command shell.Command
+	notes   []string
 }
 
 // InstallLine returns the command that installs k3s for the cluster in data, and what the user must know about it.
@@ -80,9 +81,12 @@ type installLine struct {
 // with which this machine, or else another server, has last started.
 func (d Datastore) InstallLine(data Data, i Install) (line string, notes []string) {
 	model := d.modelServer(data)
-	l := installLine{Install: i, d: d, args: []string{"server"}}
+	l := installLine{Install: i, d: d, command: shell.New("sh", "-s", "-", "server")}
+	if i.AgentOf != "" {
+		l.command = shell.New("sh", "-s", "-", "agent")
+	}
 	if strings.Contains(model.Version, "+k3s") {
-		l.variables = append(l.variables, "INSTALL_K3S_VERSION="+program.ShellWord(model.Version))
+		l.command = l.command.Set("INSTALL_K3S_VERSION", shell.Literal(model.Version))
 	} else if len(data.Bootstrap) > 0 {
 		l.note("The cluster's k3s version is not known: set INSTALL_K3S_VERSION, and check the flags.")
 	}
@@ -91,7 +95,6 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 	case i.AgentOf != "":
 		address := net.JoinHostPort(i.AgentOf, cmp.Or(d.Value("https-listen-port"), "6443"))
 		l.addVariable(setting{name: "url", value: "https://" + address})
-		l.args = []string{"agent"}
 	case d.service.file != "":
 		l.addOwnWords()
 	default:
@@ -101,8 +104,7 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 	if needsKey && !data.Bootstrap.HasSecretsKey([]byte(i.Token)) {
 		l.note("First copy %s from a server. The datastore may lack that key for the Secrets.", d.SecretsKeyFile())
 	}
-	words := slices.Concat([]string{"curl -sSfL https://get.k3s.io |"}, l.variables, []string{"sh -s -"}, l.args)
-	return strings.Join(words, " "), l.notes
+	return "curl -sSfL https://get.k3s.io | " + l.command.String(), l.notes
 }
 
 // modelServer prefers the Node of this machine, unless the running servers have changed since it was lost.
@@ -134,24 +136,32 @@ func (l *installLine) addToken() {
 		l.addVariable(setting{name: "token", value: cmp.Or(l.Token, maskedValue)})
 		return
 	}
-	l.variables = append(l.variables, `K3S_TOKEN="$(`+l.Sudo+"cat "+InstallTokenFile+`)"`)
+	l.command = l.command.Set("K3S_TOKEN", shell.FromFile(l.Sudo, InstallTokenFile))
 }
 
 func (l *installLine) addVariable(s setting) {
-	l.variables = append(l.variables, variableOf(s.name)+"="+l.value(s))
+	value := shell.Literal(s.value)
+	if isHidden := secretFlag.MatchString(s.name) && !l.ShowsSecrets; isHidden || s.value == maskedValue {
+		value = shell.FromVariable(l.askFor(s))
+	}
+	l.command = l.command.Set(variableOf(s.name), value)
 }
 
-// value hides a secret behind a variable. The shell refuses the line while that variable is not set.
-func (l *installLine) value(s setting) string {
-	isHidden := secretFlag.MatchString(s.name) && !l.ShowsSecrets
-	if s.value != maskedValue && !isHidden {
-		return program.ShellWord(s.value)
+func (l *installLine) addArgument(prefix string, s setting) {
+	if s.value == maskedValue {
+		l.command = l.command.WithUnknown(prefix, l.askFor(s))
+	} else {
+		l.command = l.command.With(prefix + s.value)
 	}
+}
+
+// askFor returns the variable in which the user must give a value that the line does not show.
+func (l *installLine) askFor(s setting) (variable string) {
 	l.note("First set the variable %s to the cluster's value.", variableOf(s.name))
 	if s.name == "agent-token" {
 		l.note("Another server has it in %s.", l.d.ServerFile(s.name))
 	}
-	return `"${` + variableOf(s.name) + `:?}"`
+	return variableOf(s.name)
 }
 
 func (l *installLine) addOwnWords() {
@@ -159,11 +169,9 @@ func (l *installLine) addOwnWords() {
 		switch {
 		case setupFlag.MatchString(s.name) && s.value != strayWord:
 		case secretFlag.MatchString(s.name) && !strings.HasPrefix(s.value, "$"):
-			l.args = append(l.args, "--"+s.name+"="+l.value(s))
+			l.addVariable(s)
 		default:
-			for _, word := range words {
-				l.args = append(l.args, program.ShellWord(word))
-			}
+			l.command = l.command.With(words...)
 		}
 	}
 	l.checkMachine(nil)
@@ -180,20 +188,20 @@ func (l *installLine) addSettingsOf(from Server) {
 		}
 	}
 	for _, s := range from.flags {
-		flag := program.ShellWord("--" + s.name)
+		flag := "--" + s.name
 		switch {
 		case !l.inherits(from, s):
 			continue
 		case s.name == "":
-			l.args = append(l.args, l.value(s))
-		case secretFlag.MatchString(s.name): // the installer writes flags into a unit that all users can read
+			l.addArgument("", s)
+		case secretFlag.MatchString(s.name):
 			l.addVariable(s)
 		case s.value == "true":
-			l.args = append(l.args, flag)
+			l.command = l.command.With(flag)
 		case s.value == strayWord:
-			l.args = append(l.args, flag, strayWord)
+			l.command = l.command.With(flag, strayWord)
 		default:
-			l.args = append(l.args, flag+"="+l.value(s))
+			l.addArgument(flag+"=", s)
 		}
 		taken = append(taken, s)
 	}

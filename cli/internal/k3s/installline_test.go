@@ -42,7 +42,7 @@ func TestInstallLine(t *testing.T) {
 		return found, nil
 	}
 	const tokenFile, mode = `K3S_TOKEN="$(cat ` + InstallTokenFile + `)"`, " K3S_KUBECONFIG_MODE=644 "
-	const agentToken = ` --agent-token="${K3S_AGENT_TOKEN:?}"`
+	const agentToken = ` K3S_AGENT_TOKEN="${K3S_AGENT_TOKEN:?}"`
 	restored := files{unitFile: "[Service]\nExecStart=/gone/k3s server -t old -d /ssd --agent-token secret"}
 	for name, c := range map[string]struct {
 		files   files
@@ -57,10 +57,10 @@ func TestInstallLine(t *testing.T) {
 			files{defaultConfigFile: "secrets-encryption: true\nagent-token: a"}, Install{},
 			`K3S_TOKEN="${K3S_TOKEN:?}"` + mode + "sh -s - server --kubelet-arg='--a=$(b)'",
 		},
-		"a new card": {restored, Install{Token: "pw"}, tokenFile + " sh -s - server -d /ssd" + agentToken},
+		"a new card": {restored, Install{Token: "pw"}, tokenFile + agentToken + " sh -s - server -d /ssd"},
 		"a new card on a terminal": {
 			restored, Install{Token: "pw", ShowsSecrets: true},
-			tokenFile + " sh -s - server -d /ssd --agent-token=secret",
+			tokenFile + " K3S_AGENT_TOKEN=secret sh -s - server -d /ssd",
 		},
 		"an agent": {
 			nil, Install{Token: "pw", AgentOf: "::1"}, "K3S_TOKEN=pw K3S_URL='https://[::1]:6443' sh -s - agent",

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -138,7 +139,7 @@ func (d Datastore) remedy(m Member) string {
 	if d.SingleServer() {
 		flags += " --single-server"
 	}
-	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, OwnFile())
+	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, shell.Word(OwnFile()))
 	if d.file != OwnFile() { // that file has other settings of k3s, which --out would replace
 		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice)
 	}

@@ -18,6 +18,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -59,8 +60,8 @@ func addNode(c *cli.Context, _ []string) error {
 	if err != nil {
 		return err
 	}
-	line, err := b.joinLine(ch, true)
-	line = b.copyKeyCommand(data, token) + strings.Replace(line, " ", " K3S_TOKEN="+program.ShellWord(token)+" ", 1)
+	join, err := b.joinLine(ch, true)
+	line := b.copyKeyCommand(data, token) + join.Set("K3S_TOKEN", shell.Literal(token)).String()
 	if c.Bool("agent") {
 		own, _ := os.ReadFile(b.store.ServerFile("agent-token")) // an older k3s has no such file
 		token, err = cmp.Or(strings.TrimSpace(string(own)), token), nil
@@ -79,13 +80,13 @@ func addNode(c *cli.Context, _ []string) error {
 }
 
 // joinLine returns the command that installs a further member.
-func (b *board) joinLine(ch *change.Change, showsToken bool) (string, error) {
+func (b *board) joinLine(ch *change.Change, showsToken bool) (shell.Command, error) {
 	token, err := server.StoredToken(b.member.Config.DataDir)
 	text := "TOKEN"
 	if showsToken {
 		text = token.Reveal()
 	}
-	return "LIMPET_TOKEN=" + text + " sh install.sh " + ch.JoinFlags(b.report), err
+	return shell.New("sh", "install.sh").With(ch.JoinFlags(b.report)...).Set("LIMPET_TOKEN", shell.Literal(text)), err
 }
 
 // freeNodeName deletes the password of a lost server's Node.
@@ -114,7 +115,7 @@ func (b *board) copyKeyCommand(data k3s.Data, token string) string {
 	if err != nil || data.Bootstrap.HasSecretsKey([]byte(token)) {
 		return ""
 	}
-	dirs := program.ShellWord(b.store.ServerFile("")) + " " + program.ShellWord(filepath.Dir(file))
+	dirs := shell.Word(b.store.ServerFile("")) + " " + shell.Word(filepath.Dir(file))
 	return fmt.Sprintf("%smkdir -p -m 700 %s && echo %s | base64 -d | %[1]sinstall -m 600 /dev/stdin %[4]s && ",
-		sudo(), dirs, base64.StdEncoding.EncodeToString(key), program.ShellWord(file))
+		sudo(), dirs, base64.StdEncoding.EncodeToString(key), shell.Word(file))
 }

@@ -9,9 +9,9 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
+	"limpet/internal/shell"
 )
 
 // nextCommands looks at the board again after a set-up, and returns what the user has to run next.
@@ -25,6 +25,9 @@ func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
 			lines = append(lines, "The port of "+printer.Printable(f.Member)+" is open. Run there: sudo "+f.Command)
 		}
 	}
+	if now.hasOpenPeerPort() {
+		lines = append(lines, "Anyone who reaches the peer port can still read all data: see limpet help peer-tls")
+	}
 	if len(b.otherEtcds) > 0 {
 		ch, err := change.Begin(b.file, io.Discard, io.Discard)
 		if err != nil {
@@ -32,7 +35,7 @@ func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
 		}
 		line, err := now.joinLine(ch, printer.IsTerminal(os.Stdout))
 		return append(lines, "Migrate each other server with this command; limpet token show prints the secret token:",
-			indented(line)), err
+			indented(line.String())), err
 	}
 	if b.hasK3s || b.store.IsAgent() {
 		return lines, nil
@@ -74,7 +77,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 		case isOwn && !exists(k3s.NodePasswordFile) && b.hasNodePassword(ctx, s.Name):
 			lines = append(lines, "k3s knows this name with another password. If this machine replaces that node, "+
 				"first run on another server:",
-				indented("sudo k3s kubectl -n kube-system delete secret "+program.ShellWord(s.Name+passwordSuffix)))
+				indented("sudo k3s kubectl -n kube-system delete secret "+shell.Word(s.Name+passwordSuffix)))
 		case !isOwn && s.IsSingle() && !b.isAlone():
 			name := printer.Printable(s.Name)
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")

@@ -76,3 +76,10 @@ func (b *board) isWaiting() bool {
 
 // waitsForFounders reports whether the set-up must do without a member that serves.
 func (b *board) waitsForFounders() bool { return b.isWaiting() && b.member.Config.BootstrapExpect > 1 }
+
+// hasOpenPeerPort reports whether the member takes any caller of its peer port for another member.
+func (b *board) hasOpenPeerPort() bool {
+	cfg := b.member.Config
+	_, err := server.StoredToken(cfg.DataDir)
+	return b.member.Running && err != nil && cfg.TokenFile+cfg.PeerTLS.Cert == ""
+}

@@ -53,7 +53,7 @@ func output(ctx context.Context, program string, args ...string) (string, error)
 // limpet runs another command of this program, which prints its own progress and errors.
 func (b *board) limpet(ctx context.Context, out io.Writer, args ...string) error {
 	cmd := command(ctx, thisProgram, args...)
-	cmd.Stdout, cmd.Stderr = out, b.c.App.ErrWriter
+	cmd.Stdout, cmd.Stderr = out, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("limpet %s failed: %w", args[0], err)
 	}

@@ -16,6 +16,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/fileutil"
+	"limpet/internal/shell"
 )
 
 const description = `Finds the k3s data, shows a plan, and asks for confirmation. Then it stops k3s, copies the data,
@@ -131,7 +132,9 @@ func run(c *cli.Context, _ []string) error {
 	return nil
 }
 
-func (b *board) say(format string, args ...any) { _, _ = fmt.Fprintf(b.out, format+"\n", args...) }
+func (b *board) say(format string, args ...any) {
+	_, _ = fmt.Fprintln(b.out, shell.Filter(fmt.Sprintf(format, args...)))
+}
 
 func (b *board) follow(ctx context.Context, p plan) error {
 	for i, s := range p.Steps {

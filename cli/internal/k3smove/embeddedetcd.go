@@ -15,7 +15,7 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/internal/program"
+	"limpet/internal/shell"
 	"limpet/migrate"
 	"limpet/server/datadir"
 )
@@ -191,7 +191,7 @@ func releaseScript() (script string) {
 	for _, args := range releaseCommands("node/NAME") {
 		script += "\n    sudo k3s kubectl"
 		for _, arg := range args {
-			script += " " + program.ShellWord(arg)
+			script += " " + shell.Word(arg)
 		}
 	}
 	return script

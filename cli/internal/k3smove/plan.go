@@ -8,6 +8,7 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
 
@@ -45,8 +46,11 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	p.addIf(t.imports, "copy the data into limpet, and verify the copy",
 		func(ctx context.Context) error { return b.importData(ctx, t.settings) })
 	restarts := len(t.settings) > 0 || t.imports || b.isResumed() || !b.member.Running
-	p.addIf(restarts, "start limpet with mutual TLS, so that only root and k3s can connect",
-		func(ctx context.Context) error { return b.startMember(ctx, t.settings) })
+	start := "start limpet with mutual TLS, so that only root and k3s can connect"
+	if b.hasOpenPeerPort() {
+		start = "start limpet with mutual TLS on its client port"
+	}
+	p.addIf(restarts, start, func(ctx context.Context) error { return b.startMember(ctx, t.settings) })
 	p.addIf(t.follows, "confirm that limpet has all of this server's data", b.checkMovedData)
 	text := "write " + k3s.OwnFile()
 	if t.single {
@@ -258,7 +262,8 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	keys, err := b.firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
 		return fmt.Errorf("limpet already has data. To run k3s on that data, add --no-import. To delete it and "+
-			"import the k3s data, first run %s && limpet member erase --data-dir %s", b.service.Command("stop"), dir)
+			"import the k3s data, first run %s && limpet member erase --data-dir %s",
+			b.service.Command("stop"), shell.Word(dir))
 	}
 	b.isUnused = keys.Header.Revision <= 1
 	return nil

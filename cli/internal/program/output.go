@@ -2,7 +2,6 @@ package program
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -49,23 +48,6 @@ func PrintResult(c *cli.Context, result any, format string, args ...any) error {
 	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, result)
 	}
-	_, err := fmt.Fprintf(c.App.Writer, format, args...)
+	_, err := fmt.Fprintf(filteredWriter{c.App.Writer}, format, args...)
 	return err
-}
-
-var plainWord = regexp.MustCompile(`^[-a-zA-Z0-9_/.:,@=+]+$`)
-
-// ShellWord returns text as one word for a shell, in one line and without characters that a terminal would obey.
-func ShellWord(text string) string {
-	switch {
-	case plainWord.MatchString(text):
-		return text
-	case printer.Printable(text) == text:
-		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
-	}
-	word := "$'"
-	for _, b := range []byte(text) {
-		word += fmt.Sprintf(`\x%02x`, b)
-	}
-	return word + "'"
 }

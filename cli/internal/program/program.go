@@ -4,6 +4,7 @@ package program
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,12 +18,14 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
+	"limpet/internal/shell"
 	"limpet/systemd"
 )
 
 // Run executes a command line, prints its error, and returns the exit code. The errors in removed mean that the
 // process has left its cluster.
 func Run(app *cli.App, args []string, removed ...error) int {
+	app.ErrWriter = filteredWriter{cmp.Or[io.Writer](app.ErrWriter, os.Stderr)}
 	err := cmdline.Execute(app, args)
 	if err == nil {
 		return 0
@@ -30,7 +33,7 @@ func Run(app *cli.App, args []string, removed ...error) int {
 	if code := cmdline.ExitCode(0); errors.As(err, &code) {
 		return int(code)
 	}
-	fmt.Fprintf(os.Stderr, "limpet: %v\n", err)
+	fmt.Fprintf(os.Stderr, "limpet: %s\n", shell.Filter(err.Error()))
 	switch {
 	case errors.As(err, new(cmdline.UsageError)):
 		return 2
@@ -38,6 +41,14 @@ func Run(app *cli.App, args []string, removed ...error) int {
 		return systemd.ExitRemoved
 	}
 	return 1
+}
+
+// filteredWriter applies shell.Filter. Each write must have whole characters.
+type filteredWriter struct{ io.Writer }
+
+func (w filteredWriter) Write(text []byte) (int, error) {
+	_, err := io.WriteString(w.Writer, shell.Filter(string(text)))
+	return len(text), err
 }
 
 // Complete adds the common commands and flags to an app that has its own commands and its version. etcdVersion is

@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/internal/shell"
 	"limpet/witness"
 )
 
@@ -42,7 +43,7 @@ func reportStart(out, warnings io.Writer, program, address string, fetch func(st
 	case address == "":
 		address = "127.0.0.1:" + witnessStatusPort
 	default:
-		command += " --address " + address
+		command += " --address " + shell.Word(address)
 	}
 	info("waiting for the members")
 	s, err := awaitVote(func() (*witness.Status, error) { return fetch(address) })

@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
+	"limpet/internal/shell"
 	"limpet/raftfsm"
 )
 
@@ -221,7 +222,7 @@ func (r *Report) assessMember(m *MemberReport) {
 			if m.IsWitness() {
 				f.Command = "limpet help witness/replace-or-remove"
 			} else if slices.ContainsFunc(r.Members, hasK3sFlag) {
-				f.Command = "limpet k3s add-node --replace " + finding.Quote(name)
+				f.Command = "limpet k3s add-node --replace " + shell.Word(name)
 			}
 		}
 		r.add(f)
@@ -364,7 +365,8 @@ func (r *Report) lossWarnings() (out []string) {
 	case voters == 2:
 		return []string{leader + " holds the only complete copy of the data, and the next loss stops the cluster: add a second board"}
 	case len(away) == 0 && voters%2 == 0:
-		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s", voters-1, r.Members[i].Name))
+		out = append(out, fmt.Sprintf("%d boards survive as many losses without a witness: limpet member remove %s",
+			voters-1, shell.Word(r.Members[i].Name)))
 	case len(away) > 0 && voters-len(away) == voters/2+1:
 		out = append(out, fmt.Sprintf("without %s, the next loss stops the cluster", strings.Join(away, " and ")))
 	}

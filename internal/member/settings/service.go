@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"limpet/internal/finding"
+	"limpet/internal/shell"
 	"limpet/internal/site"
 )
 
@@ -74,5 +74,5 @@ func DataDirFlag(c *Config) string {
 		return ""
 	}
 	dir, _ := filepath.Abs(c.DataDir) // it fails only without a working directory
-	return " --data-dir " + finding.Quote(dir)
+	return " --data-dir " + shell.Word(dir)
 }

@@ -272,7 +272,7 @@ func (c *checker) advise(ofMember int) {
 	if c.Running {
 		begin = "Leave the member running."
 	}
-	salvage := SalvageCommand(c.cfg.DataDir)
+	salvage := datadir.SalvageCommand(c.cfg.DataDir)
 	switch {
 	case ofMember == 0:
 	case c.Witness:
@@ -295,6 +295,3 @@ func (c *checker) advise(ofMember int) {
 	}
 	advise("Replace the disk, because it is likely to corrupt data again.")
 }
-
-// SalvageCommand returns the command line that salvages a data directory, for messages.
-func SalvageCommand(dataDir string) string { return "limpet check --salvage --data-dir " + dataDir }
