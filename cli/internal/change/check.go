@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"limpet/cli/internal/canstop"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
@@ -176,6 +177,11 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 	}
 	given, _ := settings.GivenToken(&source, quiet)
 	stored, err := datadir.ReadTokens(dir)
+	isNew := given != nil && (err != nil || stored.Given(*given, quiet) != stored)
+	if isNew && c.next.ClientTLS.Cert == "" && k3s.Installed().LosesAccess(dir, *given) {
+		c.warn("the k3s certificates do not fit this token, so k3s loses access when limpet restarts. " +
+			"Then renew them, with: sudo limpet k3s setup")
+	}
 	if given == nil || err != nil || given.Fingerprint() == stored.InUse().Fingerprint() {
 		return nil
 	}

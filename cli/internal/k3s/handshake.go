@@ -84,12 +84,18 @@ func memberCerts(member *server.Config, name string) (*certs.Guard, error) {
 
 // HasOldCertificate reports whether k3s's certificate is from the token that a rotation of this member replaces.
 func (d Datastore) HasOldCertificate(dataDir string) bool {
+	inUse, err := datadir.StoredAuthority(dataDir)
+	return err == nil && d.LosesAccess(dataDir, inUse)
+}
+
+// LosesAccess reports whether the member trusts k3s's certificate now, and would not with only this token.
+func (d Datastore) LosesAccess(dataDir string, token trust.Token) bool {
 	ring, ringErr := storedKeyring(dataDir)
 	pair, err := certs.ReadPair(d.Cert, d.Key)
 	if ringErr != nil || err != nil {
 		return false
 	}
-	next, err := trust.NewKeyring(ring.InUse())
+	next, err := trust.NewKeyring(token)
 	return err == nil && ring.TrustsClient(pair.Leaf) && !next.TrustsClient(pair.Leaf)
 }
 
