@@ -131,10 +131,17 @@ func bucketBind(t *testing.T) string {
 // startBucket starts an S3 store that accepts the bucketKeys. It returns a backup destination, quoted for the shell.
 func (m *Machine) startBucket(address string) string {
 	m.t.Helper()
-	m.Must("mkdir -p /run/s3/boards /run/meta; systemd-run /opt/versitygw --quiet --access board " +
-		"--secret hidden-secret --port " + address + " posix --sidecar /run/meta /run/s3")
-	m.waitOutput("curl -s "+address, "Error")
+	m.Must("mkdir -p /run/s3/boards /run/meta")
+	m.changeBucketSecret(address, "hidden-secret")
 	return "'s3://boards/kitchen?endpoint=http://" + address + "'"
+}
+
+// changeBucketSecret starts the S3 store anew, so that it accepts only this secret.
+func (m *Machine) changeBucketSecret(address, secret string) {
+	m.t.Helper()
+	m.Must("systemctl stop 'bucket-*'; systemd-run --unit bucket-" + secret + " /opt/versitygw --quiet --access board " +
+		"--secret " + secret + " --port " + address + " posix --sidecar /run/meta /run/s3")
+	m.waitOutput("curl -s "+address, "Error")
 }
 
 func TestBackupEnableWithBucket(t *testing.T) {
