@@ -97,7 +97,7 @@ func passImage(t *testing.T, from, to *proc.Server, all []*proc.Server) {
 	checkData(t, to.Name+" with the image of "+from.Name, readData(t, to), readData(t, from))
 }
 
-// TestGoingBack tries what docs/upgrade.md says about an older program.
+// TestGoingBack tries what the changelog says about an older program.
 func TestGoingBack(t *testing.T) {
 	forEachReleaseBetween(t, withWitnessAndBackup, withChecksums, func(t *testing.T, release string) {
 		folder := t.TempDir()

@@ -49,3 +49,24 @@ func TestSharedBackupOfARelease(t *testing.T) {
 		waitBackup(t, rootAt(others[0]))
 	})
 }
+
+// TestRollbackByBinaries puts a release back on one member after the other, as docs/upgrade.md says.
+func TestRollbackByBinaries(t *testing.T) {
+	forEachReleaseSince(t, withSiteFiles, func(t *testing.T, release string) {
+		folder := t.TempDir()
+		members := startMembers(t, currentProgram(t), 3, "--backup="+folder, "--backup-interval=200ms")
+		run(t, currentProgram(t), "backup", "enable", folder, "--data-dir="+members[0].DataDir)
+		writeData(t, members[0])
+		want := readData(t, members[0])
+		for _, s := range members {
+			s.Terminate(waitTimeout)
+			s.Use(release)
+			s.Run()
+		}
+		for _, s := range members {
+			checkData(t, "after the rollback", readData(t, s), want)
+		}
+		must[any](t)(connect(t, root, members...).Put(timeout(t), "after the rollback", "1"))
+		waitBackup(t, rootAt(members[0]))
+	})
+}
