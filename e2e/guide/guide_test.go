@@ -76,6 +76,8 @@ var testedElsewhere = map[string]string{
 
 	"three-servers.md": "TestThreeServersTutorial in e2e/install",
 	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
+	"one-server.md":    "TestOneServerTutorial in e2e/install",
+	"theft.md":         "TestAfterATheft in e2e/install",
 	"rehearsal.md":     "TestThreeServersTutorial in e2e/install",
 }
 

@@ -22,11 +22,11 @@ func TestThreeServersTutorial(t *testing.T) {
 	servers := slices.Concat(on["board1"], on["board2 and board3"])
 
 	on["boards"] = slices.Concat(servers, on["spare"]) // the spare machine mounts the backup, too
-	u.adapt = strings.NewReplacer("board2", "board2 board3", "192.168.1.12", "192.168.1.12 192.168.1.13 192.168.1.15")
-	u.follow("tutorial.md", "1", "2", "3")
+	u.adapt = strings.NewReplacer("192.168.1.13", "192.168.1.13 192.168.1.15")
+	u.follow("three-servers.md", "1", "2", "3")
 	on["boards"], u.adapt = servers, nil
-	on["agent"][0].Must(regexp.MustCompile(`sed .*`).FindString(blockWith(t, "tutorial.md", "cmdline.txt").Text))
-	u.follow("three-servers.md", "2", "3", "4", "5")
+	on["agent"][0].Must(regexp.MustCompile(`sed .*`).FindString(blockWith(t, "three-servers.md", "cmdline").Text))
+	u.follow("three-servers.md", "4", "5", "6", "7")
 
 	nas.offerPackages()
 	if err := os.CopyFS(u.home+"/deploy/monitoring", os.DirFS(repository+"/deploy/monitoring")); err != nil {
@@ -42,7 +42,7 @@ func TestThreeServersTutorial(t *testing.T) {
 	u.follow("rehearsal.md")
 	u.onScreen("This is a rehearsal")
 
-	u.follow("three-servers.md", "6")
+	u.follow("three-servers.md", "8")
 	const alerts = `promtool query instant http://localhost:9090 'ALERTS{alertname="LimpetMemberDown"}'`
 	nas.waitOutput(alerts, `instance="192\.168\.1\.11:2381"`)
 }

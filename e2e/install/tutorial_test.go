@@ -66,6 +66,12 @@ func TestTutorial(t *testing.T) {
 	}
 }
 
+// TestOneServerTutorial types docs/one-server.md as a user with sudo.
+func TestOneServerTutorial(t *testing.T) {
+	t.Parallel()
+	newTutorial(t, "--bind="+openTempDir(t)+":/mnt/usb").follow("one-server.md")
+}
+
 func newTutorial(t *testing.T, binds ...string) *tutorial {
 	t.Helper()
 	return newTutorialOn(t, nil, binds...)
