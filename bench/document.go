@@ -163,7 +163,7 @@ func render(dir string) error {
 func generatedFiles(runs ...savedRun) map[string]string {
 	d := &document{rows: allRows(), rec: figuresOf(runs), files: map[string]string{}}
 	d.text.WriteString(introduction)
-	d.add(summaryTable(d.rows, d.rec), memoryNote)
+	d.add(summaryTable(d.rows, d.rec), summaryNote)
 	d.add("## Where another store wins", winsNote, winsTable(winsOfOthers(d.rows, d.rec, false)))
 	d.addFolded("Among the latencies and further costs", winsTable(winsOfOthers(d.rows, d.rec, true)))
 	d.add("## Overview")
