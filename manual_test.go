@@ -13,7 +13,7 @@ import (
 )
 
 // notBuiltIn has the pages that nobody needs to run a board. The binary has no room for them.
-var notBuiltIn = []string{"compatibility", "embedding", "reference", "robustness", "threat-model"}
+var notBuiltIn = []string{"README", "compatibility", "embedding", "reference", "robustness", "threat-model"}
 
 // TestPagesAreBuiltIn checks that limpet help has each page, and shows none of its markup.
 func TestPagesAreBuiltIn(t *testing.T) {
@@ -145,6 +145,17 @@ func TestSearchFindsThePage(t *testing.T) {
 		if matches == 0 || rank > maxRank {
 			t.Errorf("%s %q has %d matches in docs/%s.md, which ranks %d; want a match, and a rank of at most %d",
 				c.question, c.query, matches, c.page, rank, maxRank)
+		}
+	}
+}
+
+// TestContentsHaveEachPage leaves out the pages that only lead to others.
+func TestContentsHaveEachPage(t *testing.T) {
+	manual.Files = os.DirFS(".")
+	contents := readText(t, "docs/README.md")
+	for _, topic := range manual.Topics() {
+		if topic.Name != "README" && !strings.Contains(contents, "("+topic.Name+".md") {
+			t.Errorf("docs/README.md does not link to %s.md", topic.Name)
 		}
 	}
 }
