@@ -2,6 +2,7 @@ package cmdline
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -11,7 +12,8 @@ import (
 )
 
 // CancelOnSignal returns an action that runs do, and cancels its context on the first signal to stop, so that
-// do can remove unfinished files. The second signal ends the process.
+// do can remove unfinished files and start the services that it has stopped. The second signal ends the process,
+// unless it is a hang-up: a terminal that closes sends two.
 func CancelOnSignal(do cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		ctx, cancel := context.WithCancelCause(c.Context)
@@ -23,23 +25,28 @@ func CancelOnSignal(do cli.ActionFunc) cli.ActionFunc {
 			}
 		}
 		defer signal.Stop(came)
+		ignored := make(chan os.Signal, 1)
+		if !signal.Ignored(syscall.SIGHUP) {
+			signal.Notify(ignored, syscall.SIGHUP)
+		}
+		defer signal.Stop(ignored)
 		// Owner: this call. It ends with its context.
 		go func() {
 			select {
 			case s := <-came:
 				signal.Stop(came)
-				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v: removing unfinished files; "+
-					"send the signal again to exit at once\n", s)
+				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v: cleaning up, please wait\n", s)
 				cancel(fmt.Errorf("stopped by a signal (%v)", s))
 			case <-ctx.Done():
 			}
 		}()
 		c.Context = ctx
 		err := do(c)
-		if err != nil && ctx.Err() != nil {
-			return context.Cause(ctx)
+		cause := context.Cause(ctx)
+		if err == nil || cause == nil || errors.Is(err, cause) {
+			return err
 		}
-		return err
+		return fmt.Errorf("%w: %v", cause, err) // err may say what is left to do, but must not set the exit code
 	}
 }
 
