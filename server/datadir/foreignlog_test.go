@@ -42,3 +42,26 @@ func TestRootLeavesAForeignLogFolder(t *testing.T) {
 		}
 	}
 }
+
+func TestRootMakesALogFolderForTheService(t *testing.T) {
+	dir, walDir := t.TempDir(), filepath.Join(t.TempDir(), "wal")
+	if os.Chown(dir, 4242, 4242) != nil {
+		t.Skip("only root changes owners")
+	}
+	d, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = d.PlaceRaftLog(walDir)
+	var stat syscall.Stat_t
+	if err := errors.Join(err, syscall.Stat(d.RaftLog(), &stat), d.Close()); err != nil || stat.Uid != 4242 {
+		t.Errorf("got %v and the owner %d, want the service's", err, stat.Uid)
+	}
+	// The operator has made it anew.
+	if err := os.Chown(d.RaftLog(), 0, 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readOwnIdentity(dir); err != nil {
+		t.Errorf("with root's empty folder: %v", err)
+	}
+}

@@ -27,7 +27,7 @@ func (d *Dir) giveToService() error {
 			err = errors.Join(err, giveFromRoot(d.path, e.Name(), owner))
 		}
 	}
-	if folder := d.Identity().RaftDir; folder != "" {
+	if folder := d.Identity().RaftDir; folder != "" && isPresent(folder) {
 		err = errors.Join(err, giveFromRoot(folder, ".", owner))
 	}
 	if err != nil {
@@ -92,11 +92,17 @@ func (d *Dir) makeLogFolder(folder string) error {
 	if isPresent(folder) {
 		return nil
 	}
-	err := os.MkdirAll(folder, 0o700)
-	if owner := serviceOf(d.path); err == nil && owner != nil {
-		err = os.Lchown(folder, owner.UID, owner.GID)
+	owner := serviceOf(d.path)
+	if owner == nil {
+		return os.MkdirAll(folder, 0o700)
 	}
-	return err
+	if err := os.MkdirAll(filepath.Dir(folder), 0o755); err != nil { // the service must get through it
+		return err
+	}
+	if err := os.Mkdir(folder, 0o700); err != nil {
+		return err
+	}
+	return os.Lchown(folder, owner.UID, owner.GID)
 }
 
 // readOwnIdentity is ReadIdentity for a caller that changes or removes the member's files. The service's user can write
@@ -105,7 +111,10 @@ func readOwnIdentity(path string) (Identity, error) {
 	id, err := ReadIdentity(path)
 	owner := serviceOf(path)
 	for _, folder := range []string{id.RaftDir, id.OldRaftDir} {
-		if info, _ := os.Stat(folder); owner != nil && info != nil && !isOwnedBy(info, owner) {
+		info, _ := os.Stat(folder)
+		// After the loss of that disk, the operator creates the folder for a salvage.
+		isNew := filepath.Base(folder) == raftFolder+"-"+id.MemberID && isEmptyFolder(folder)
+		if owner != nil && info != nil && !isOwnedBy(info, owner) && !isNew {
 			return Identity{}, fmt.Errorf("%s names %s for the raft log, but that directory has another owner than "+
 				"%s. If it really has this member's log, give it the same owner", identityFile, folder, path)
 		}
