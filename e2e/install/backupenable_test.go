@@ -139,8 +139,8 @@ func (m *Machine) startBucket(address string) string {
 // changeBucketSecret starts the S3 store anew, so that it accepts only this secret.
 func (m *Machine) changeBucketSecret(address, secret string) {
 	m.t.Helper()
-	m.Must("systemctl stop 'bucket-*'; systemd-run --unit bucket-" + secret + " /opt/versitygw --quiet --access board " +
-		"--secret " + secret + " --port " + address + " posix --sidecar /run/meta /run/s3")
+	m.Must("systemctl stop 'bucket-*'; systemd-run --unit bucket-" + secret + " /opt/versitygw --quiet " +
+		"--access board --secret " + secret + " --port " + address + " posix --sidecar /run/meta /run/s3")
 	m.waitOutput("curl -s "+address, "Error")
 }
 

@@ -18,12 +18,12 @@ func TestAfterATheft(t *testing.T) {
 	first, address := servers[0], store.Addr(9000)
 	oldKey, bucket := installThreeServers(t, all[:3]), store.startBucket(address)
 	servers[1].Must(bucketKeys + "limpet backup enable " + bucket)
-	stolen.waitOutput("limpet backup list", "s3|cluster")
+	store.waitOutput("ls /run/s3/boards/kitchen/*/settings | cut -d- -f2 | sort -u | wc -l", "^3")
 	stolen.Must("systemctl stop k3s limpet")
 
 	store.changeBucketSecret(address, "second-secret")
-	first.Write(userHome+"/credentials", "[default]\naws_access_key_id = board\naws_secret_access_key = second-secret\n",
-		0o644)
+	first.Write(userHome+"/credentials",
+		"[default]\naws_access_key_id = board\naws_secret_access_key = second-secret\n", 0o644)
 	const setWebhook = "sudo limpet config set --restart --notify-url -"
 	for _, m := range servers {
 		m.Write("/run/url", "http://user:new-password@"+address+"/topic\r\n", 0o644)
@@ -46,14 +46,17 @@ func TestAfterATheft(t *testing.T) {
 	servers[1].Must(bucketKeys + "AWS_SECRET_ACCESS_KEY=third-secret limpet backup enable " + bucket)
 	first.waitOutput("limpet get --keys-only --prefix /registry/configmaps/ --from "+bucket+
 		" --recovery-key-file "+userHome+"/recovery-key", "after")
-	store.Write("/run/key", first.Read(userHome+"/recovery-key"), 0o644)
+	store.Write("/run/key", oldKey+"\n"+first.Read(userHome+"/recovery-key"), 0o644)
+	token := first.Must("limpet token show")
 	for _, m := range all[:3] {
 		m.Poweroff()
 	}
 	store.changeBucketSecret(address, "fourth-secret")
-	store.takeHostname(first)
-	screen := store.typeLine(bucketKeys + "AWS_SECRET_ACCESS_KEY=fourth-secret sh install.sh --restore-from " + bucket +
-		" --recovery-key-file /run/key")
+	store.takeHostname(stolen) // the backup still has its settings
+	const restore = bucketKeys + "AWS_SECRET_ACCESS_KEY=fourth-secret sh install.sh --restore-from "
+	checkSays(t, store.typeRefused("LIMPET_RECOVERY_KEY="+oldKey+" "+restore+bucket), "has replaced this recovery key")
+	screen := store.typeLine(restore + bucket + " --recovery-key-file /run/key")
+	checkSays(t, store.Must("limpet token show"), token)
 	store.typeLine(printedLine(t, screen, getK3s))
 	store.waitOutput(listConfigMaps, "configmap/after")
 	store.waitOutput("limpet backup verify", "all hashes")

@@ -73,6 +73,7 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 		if *r.old, replaces, err = describeThisMachine().chooseMember(members, r.c.String("member")); err != nil {
 			return err
 		}
+		takeSharedSettings(r.old, members[0])
 		line.PreferFilesOf(r.old.Member)
 		r.result.Member = r.old.Name
 	case r.c.IsSet("member"):
@@ -82,9 +83,13 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 		r.takeToken()
 		return nil
 	}
+	lacksNewestKey := r.old != nil && r.old.Encrypted && line.PublicKey() == "" && len(line.Summary().Ranges) > 0
+	if lacksNewestKey && !r.config.isGiven("backup-public-key") && !r.config.isTrial() {
+		return errors.New("the cluster has replaced this recovery key, so the restore would bring back old secrets. " +
+			"Put the old and the new recovery key into one file. If the new one is lost, give --backup-public-key")
+	}
 	r.explainSettings(members)
 	if r.old != nil {
-		takeSharedSettings(r.old, members[0])
 		r.takeBucketKeys()
 	}
 	if err := r.config.merge(r.old, replaces, r.c.String("from"), line.PublicKey()); err != nil {
@@ -109,9 +114,15 @@ func (r *backupRestore) restoreSettings(line *archive.Line) error {
 	return errors.Join(r.config.makeFolder(r.cfg.DataDir), r.config.makeFolder(r.cfg.WALDir))
 }
 
-// takeSharedSettings gives old the backup settings of the member that has uploaded last, if the cluster shared them.
-// The member of old may have been off when they were changed.
+// takeSharedSettings gives old what all members share, as the member has it that has uploaded last. The member of old
+// may have been off, or stolen, when that was changed.
 func takeSharedSettings(old *archive.Settings, newest archive.Settings) {
+	if newest.Token != "" && newest.Token != old.Token {
+		old.Token = newest.Token
+		if file := old.Flags[serverflags.NotifyURLFileFlag]; old.Files[file] != nil && newest.Files[file] != nil {
+			old.Files[file] = newest.Files[file]
+		}
+	}
 	if newest.BackupValues == "" {
 		return
 	}
