@@ -11,6 +11,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/wait"
+	"limpet/server/datadir"
 )
 
 // routeAccess says who gets to the handler of a route. Callers on the member's own machine always do.
@@ -85,13 +86,18 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// waitingReport returns a report that has no more than /health says to everyone.
+// waitingReport returns a report that has no more than /health and /v2/members say to everyone.
 func waitingReport(local *cluster.Local) *cluster.Report {
-	r := &cluster.Report{Name: "this member", Waiting: local.WaitingFor()}
+	self := local.Hello()
+	r := &cluster.Report{Member: datadir.FormatID(self.ID), Name: self.Name, Waiting: local.WaitingFor()}
 	if r.Waiting == "" {
 		r.Waiting = "for its start to end"
 	}
-	kind := finding.NoCluster.Advise("Until it serves, only its own machine gets the details. Run there:")
+	kind := finding.NoCluster
+	if self.Cluster != 0 {
+		kind = finding.NoLeader
+	}
+	kind = kind.Advise("Until it serves, it gives details only on localhost. Run this on its machine:")
 	r.Findings = finding.List{kind.Run("limpet doctor").New("This member is waiting " + r.Waiting + ".")}
 	return r
 }

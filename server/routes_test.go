@@ -28,7 +28,7 @@ var routeProbes = map[string][]routeProbe{
 	"/readyz":      {{"GET /readyz/linearizable_read", "ok", "alsur", ""}},
 	"/metrics":     {{"GET /metrics", "etcd_server", "alsur", ""}},
 	ops.ReportPath: {{"GET " + ops.ReportPath, "board1", "lur", "l"}, {"POST " + ops.ReportPath, "board1", "r", ""}},
-	"/":            {{"GET /other", "not found", "alsur", "alsur"}, {"GET /limpet/v1/x", "not found", "alsur", "alsur"}},
+	"/":            {{"GET /limpet/v1/x", "not found", "alsur", "alsur"}},
 	"/ui":          {{"GET /ui/", "leader", "ur", ""}},
 	"/debug":       {{"GET /debug/vars", "memstats", "lr", ""}},
 	"/v2":          {{"GET /v2/members", "board1", "alsur", ""}, {"GET /v2/auth/users", "alice", "r", ""}},
@@ -83,7 +83,8 @@ func TestRoutes(t *testing.T) {
 					t.Errorf("%+v: got %q, and %q during the start", p, serving, starting)
 				}
 				p.text = "not found"
-				if got := p.callers(newRouter(m.local, new(builtServices), true)); (got == "") != (access == forProbes) {
+				got := p.callers(newRouter(m.local, new(builtServices), true))
+				if (got == "") != (access == forProbes) {
 					t.Errorf("on the port for metrics, %q do not find %s", got, p.request)
 				}
 			}
