@@ -328,7 +328,7 @@ func (s reconfig) LeadMemberUpdate(ctx context.Context, r *pb.MemberUpdateReques
 }
 
 func isPlainURL(u string) bool {
-	return strings.HasPrefix(strings.ToLower(strings.TrimSpace(u)), "http:")
+	return !strings.HasPrefix(u, "https:") && !strings.HasPrefix(u, "unixs:")
 }
 
 // LeadMemberPromote handles MemberPromote on the leader.
