@@ -1029,7 +1029,7 @@ main() {
 		--dry-run=* | -dry-run=*) ! is_true "${word#*=}" --dry-run || DRY_RUN=true ;;
 		--image) IMAGE=true SKIP_START=true ;;
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
-		--notify-url=?*) set_own_flag --notify-url "${word#*=}" ;;
+		--notify-url=*://*) set_own_flag --notify-url "${word#*=}" ;;
 		--notify-url) case "${1:-}" in *://*) flag=$word ;; *) set -- "$@" "$word" ;; esac ;;
 		--witness=* | --user-id=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --user-id | --restore-* | --recovery-key-file) flag=$word ;;

@@ -88,7 +88,7 @@ func (w *lineWriter) list(ctx context.Context) error {
 	// A base that the disk has no room for must not keep the older generations from making room.
 	keepsBase := w.oldest != nil && slices.Contains(older[excess:], w.oldest.generation)
 	leavesBase := w.hasBase || w.continues || keepsBase
-	if excess > 0 && leavesBase && w.damagedBases == 0 { // after a failed check, any generation may be the last good one
+	if excess > 0 && leavesBase && w.damagedBases == 0 { // after a failed check, any one may be the last good one
 		w.startPruning(ctx, older[:excess])
 	}
 	w.followLine(w.line)

@@ -12,7 +12,8 @@ var decidingFigures = []string{
 	"cardchurn.bytes", "cardaged.aged.time", "put200.rate", "freeze.gap", "stall.leader.gap",
 }
 
-const summaryNote = `The row for the stalled card is without --hold-renewals, which adds up to 0.9 s and is the default on SD cards.
+const summaryNote = `The row for the stalled card is without --hold-renewals.
+That flag adds up to 0.9 s, and is the default on SD cards.
 RssAnon is the process's own memory.
 The rest of RSS is mapped files, which the kernel can drop: for limpet, its binary.`
 

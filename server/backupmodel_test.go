@@ -207,7 +207,8 @@ func TestNextRestoreNeedsNoChoice(t *testing.T) {
 		old[1].stop()
 		m.join(0)
 		m.check()
-		if l, err := archive.Successor(t.Context(), place); err != nil || l.Cluster() != m.members[0].backup.state().Line {
+		l, err := archive.Successor(t.Context(), place)
+		if err != nil || l.Cluster() != m.members[0].backup.state().Line {
 			t.Errorf("after a member has joined: got %v, %v, want the restored cluster", l, err)
 		}
 	})

@@ -76,7 +76,7 @@ func BackupCommand() *cli.Command {
 		},
 		&cli.Command{
 			Name: "end", Usage: "make the cluster forget its backup and the backup's key",
-			Description: "To turn the backup off, use limpet backup disable. Unlike that command, this one also ends the\n" +
+			Description: "To turn the backup off, use limpet backup disable. This command also ends the\n" +
 				"encryption. First remove --backup and --backup-public-key from all members, and restart them.\n" +
 				"Then run this command on one node, as root. Nothing is deleted from the backup destination.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: endBackup,

@@ -234,7 +234,8 @@ func (e *backupEnabler) begin() (err error) {
 		if inUse != settings.BackupFlags(inFile.Backup)[name] {
 			e.change.Unset(name)
 		}
-		if value := cmp.Or(server.ClusterBackupFlags(e.report)[name], inUse); value != "" && e.change.Value(name) == "" {
+		value := cmp.Or(server.ClusterBackupFlags(e.report)[name], inUse)
+		if value != "" && e.change.Value(name) == "" {
 			e.change.Set(name, value)
 		}
 	}

@@ -158,7 +158,9 @@ func (l *installLine) addArgument(prefix string, s setting) {
 // askFor returns the variable in which the user must give a value that the line does not show.
 func (l *installLine) askFor(s setting) (variable string) {
 	l.note("First set the variable %s to the cluster's value.", variableOf(s.name))
-	if s.name == "agent-token" {
+	if s.value != maskedValue {
+		l.note("On a terminal, limpet k3s setup prints the command with that value.")
+	} else if s.name == "agent-token" {
 		l.note("Another server has it in %s.", l.d.ServerFile(s.name))
 	}
 	return variableOf(s.name)
