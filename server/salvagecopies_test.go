@@ -136,3 +136,20 @@ func (s *salvageSite) judge(t *testing.T, states [4]partState, out Salvaged) str
 	}
 	return ""
 }
+
+func TestSalvageUsesADisabledBackup(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		cfg := newConfig(t)
+		cfg.Backup.Place, cfg.Backup.Interval = sim.TempDir(t), settings.MinBackupInterval
+		d := newDamagedMember(t, cfg, nil)
+		m := start(t, cfg)
+		mustDo(t, adminOf(t, cfg.DataDir).DisableBackup(t.Context()))
+		m.stop()
+		d.zeroPageWith("<value 20>")
+		d.remove("raft")
+		d.cfg.Backup.Place = "" // as commands see it
+		if wrong := d.wrongKeys(d.salvage(Salvaging{})); len(wrong) > 0 {
+			t.Errorf("%v are wrong", wrong)
+		}
+	})
+}

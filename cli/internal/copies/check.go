@@ -168,6 +168,7 @@ func salvageMember(c *cli.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
+	cfg.Backup.Place = cmp.Or(cfg.Backup.Place, os.Getenv("LIMPET_BACKUP"))
 	progress := new(fileProgress)
 	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
 		Checking: server.Checking{Progress: progress.update}, Keys: archive.RecoveryKeys(keys),

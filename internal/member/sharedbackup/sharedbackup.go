@@ -171,14 +171,16 @@ func Apply(c *settings.Config, configFile string) {
 	}
 }
 
-// Place returns where to read the member's backup, and with which keys. c may lack the member's flags.
+// Place returns where to read the member's backup, and with which keys. c may lack the member's flags. A backup that
+// is disabled is still a copy.
 func Place(c *settings.Config) (string, backup.S3) {
 	s := Stored(c, "")
+	inFlags := cmp.Or(c.Backup.Place, s.Own.Place)
 	if c.Backup.Place != "" {
 		s = s.Edit(OwnSettings(c))
 	} else {
 		s.Own = Settings{}
 	}
 	b, keys := s.Resolve(c)
-	return cmp.Or(b.Place, c.Backup.Place), keys
+	return cmp.Or(b.Place, inFlags), keys
 }

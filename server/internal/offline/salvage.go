@@ -247,7 +247,8 @@ func (s *salvageRun) ownCopies(db *sqlstore.Remains, spool string) (_ *OwnCopies
 			s.out.Warnings = append(s.out.Warnings, fmt.Sprintf("%s was not used: %v", where, why))
 		},
 	}
-	if place == "" && db.Losses().LacksRecords && s.dir.Identity().Backup.Line != "" {
+	isForgotten := db.Losses().LacksRecords || sharedbackup.Stored(s.cfg, "").IsDisabled()
+	if place == "" && isForgotten && s.dir.Identity().Backup.Line != "" {
 		copies.skip("the backup", errors.New("its destination is unknown: give it in LIMPET_BACKUP"))
 	}
 	return copies, nil
