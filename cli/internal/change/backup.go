@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"limpet/backup"
+	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 )
 
@@ -23,11 +24,13 @@ func (c *Change) warnOfBackup(o Options) {
 	shared, own := sharedbackup.Stored(&c.next, c.file), sharedbackup.OwnSettings(&c.next)
 	isOrder := o.Restart && !o.ByInstaller
 	ignored := slices.DeleteFunc(shared.Retired.In(own), func(flag string) bool {
-		return isOrder || !slices.Contains(c.named, flag)
+		isChanged := settings.BackupFlags(c.old.Backup)[flag] != settings.BackupFlags(c.next.Backup)[flag]
+		isMeant := isChanged || slices.Contains(c.named, flag)
+		return isOrder || !isMeant
 	})
 	if len(ignored) > 0 {
 		c.warn("the cluster has replaced this value of --%s, and keeps its current one. To go back, "+
-			"run limpet backup enable, or limpet config set --restart", strings.Join(ignored, ", --"))
+			"run limpet backup enable, or limpet config set --restart with that flag", strings.Join(ignored, ", --"))
 	}
 	moves := namesPlace && own.Place != "" && own.Place != shared.Place && !slices.Contains(ignored, "backup")
 	if moves && shared.Place != "" {

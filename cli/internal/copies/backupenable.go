@@ -45,7 +45,7 @@ func backupEnableCommand() *cli.Command {
 			"recovery key, restarts the installed member, and tests a restore into a temporary file. Run\n" +
 			"the command once, on any node. All members, including those that join later, get the same\n" +
 			"settings. If the cluster already has a key, that key is kept. A backup in another destination\n" +
-			"ends. If nothing changes, the command only tests the backup, and restarts nothing.\n\n" +
+			"ends. If this node's settings stay the same, the command only tests, and restarts nothing.\n\n" +
 			"    sudo limpet backup enable /mnt/nas/limpet\n" +
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
 			"The command stores a bucket's credentials for the service. It reads them from the flags, AWS_\n" +

@@ -80,15 +80,18 @@ func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archiv
 	})
 	keys, _ := backupplace.BucketSettings(c, cfg.Snapshots.S3, place) // the place was opened with them
 	full, inUse := backup.FullPlace(place, keys), backupplace.InUse(c.Context, &cfg).Place
+	isSource := func(l *archive.Line) bool { return l.Cluster() == id.Backup.From }
+	isStaleCopy := inUse != "" && slices.ContainsFunc(all, isSource)
+	shouldHaveOwn := isStaleCopy || full == backup.FullPlace(inUse, cfg.Snapshots.S3)
 	switch {
-	case i < 0 && full == backup.FullPlace(inUse, cfg.Snapshots.S3):
+	case i < 0 && shouldHaveOwn:
 		return nil, fmt.Errorf("%s has no backup of this member's cluster %s: run limpet doctor. "+
 			"To check another cluster, give --cluster:%s", place, id.ClusterID, backupplace.LinesText(all))
 	case i < 0:
 		return all, nil
 	case sharedbackup.Stored(&cfg, "").Retired.HasPlace(full):
-		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so its newest changes are missing "+
-			"there. To check only the older data, add --cluster %s", place, all[i].Cluster())
+		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so it may lack the newest "+
+			"changes. To check it anyway, add --cluster %s", place, all[i].Cluster())
 	}
 	return all[i : i+1], nil
 }

@@ -21,6 +21,7 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/internal/shell"
 	"limpet/server"
+	"limpet/server/datadir"
 )
 
 // k3sCAFile is the name under which limpet k3s-config writes the certificate of the cluster's authority.
@@ -45,7 +46,9 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	if err != nil {
 		return nil
 	}
-	if isOwn := r.board != nil && backupplace.IsOf(last, r.board.cluster); !isOwn && !last.HasChanges() {
+	installed, _ := backupplace.InstalledConfig() // the place was opened with it
+	id, _ := datadir.ReadIdentity(installed.DataDir)
+	if !backupplace.IsOf(last, id.ClusterID) && !last.HasChanges() {
 		return nil
 	}
 	r.result.note(fmt.Sprintf("the destination has %d clusters, and %s has replaced the others; "+
