@@ -87,6 +87,7 @@ test-32: ## the unit tests with 32 bits, on amd64
 stories: ## 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
 	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20)
 	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
+	$(GO) test -run 'NoWorseThanARestore|FollowsTheLastOrder' ./server -salvage-one-in=1 -backup-seeds=$(or $(OWNER_SEEDS),20)
 
 test: test-race test-tools ## unit tests with the race detector, the long ones too
 

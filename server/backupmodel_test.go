@@ -1,6 +1,7 @@
 package server
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -17,6 +18,8 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
+
+var backupSeeds = flag.Uint64("backup-seeds", 1, "the number of stories in TestBackupFollowsTheLastOrder")
 
 // backupOrder is what an owner has once asked for.
 type backupOrder struct {
@@ -36,7 +39,7 @@ type backupModel struct {
 
 // TestBackupFollowsTheLastOrder takes seeded steps. After each, uploads go where the last order said, with its key.
 func TestBackupFollowsTheLastOrder(t *testing.T) {
-	for seed := range uint64(testtime.Size(2, 4)) {
+	for seed := range *backupSeeds {
 		runSimulated(t, fmt.Sprint(seed), func(t *testing.T) {
 			m := &backupModel{T: t, random: rand.New(rand.NewPCG(seed, 0))}
 			m.members = []*member{start(t, newConfig(t))}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -16,7 +17,6 @@ import (
 	"limpet/server/datadir"
 	"limpet/server/internal/salvage"
 	"limpet/sqlstore"
-	"limpet/testtime"
 )
 
 // partState is what a failed disk has left of one of a member's files or folders.
@@ -32,6 +32,8 @@ type salvageSite struct {
 }
 
 const salvagedKeys = 10
+
+var salvageStep = flag.Int("salvage-one-in", 11, "TestSalvageIsNoWorseThanARestore tries one in so many combinations")
 
 func mustDo(t *testing.T, err error) {
 	t.Helper()
@@ -91,7 +93,7 @@ func (s *salvageSite) leave(t *testing.T, states [4]partState) {
 func TestSalvageIsNoWorseThanARestore(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s, all := newSalvageSite(t), []partState{isGood, isStale, isDamaged, isMissing}
-		for n := 0; n < 256; n += testtime.Size(7, 1) {
+		for n := 0; n < 256; n += *salvageStep {
 			states := [4]partState{all[n%4], all[n/4%4], all[n/16%4], all[n/64]}
 			s.leave(t, states)
 			o := Salvaging{Confirm: func(string) bool { return true }}
