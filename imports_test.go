@@ -101,7 +101,7 @@ var allowedImports = []importRule{
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
-		"cli/internal/program", "internal/member/settings", "kubeobject",
+		"internal/member/settings", "kubeobject",
 		"sqlstore", "archive", "cli/printer",
 		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"internal/wait",
@@ -143,7 +143,6 @@ var allowedImports = []importRule{
 		"backup", "internal/damage", "internal/member/settings", "internal/site", "safefile", "textfile", "txn",
 	}},
 	{"internal/member/settings", []string{
-		"internal/finding",
 		"api", "archive", "backup", "certs", "cluster", "discovery", "internal/autocompact", "internal/damage",
 		"internal/fileutil", "internal/kubelease", "internal/localnet", "internal/memory", "login", "server/clientport",
 		"server/datadir", "textfile", "trust", "txn", "witness/link", "internal/site",

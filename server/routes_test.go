@@ -27,7 +27,7 @@ var routeProbes = map[string][]routeProbe{
 	"/livez":       {{"GET /livez", "ok", "alsur", "alsur"}},
 	"/readyz":      {{"GET /readyz/linearizable_read", "ok", "alsur", ""}},
 	"/metrics":     {{"GET /metrics", "etcd_server", "alsur", ""}},
-	ops.ReportPath: {{"GET " + ops.ReportPath, "board1", "lur", "l"}, {"POST " + ops.ReportPath, "board1", "r", ""}},
+	ops.ReportPath: {{"GET " + ops.ReportPath, "members", "lur", "l"}, {"POST " + ops.ReportPath, "board1", "r", ""}},
 	"/":            {{"GET /limpet/v1/x", "not found", "alsur", "alsur"}},
 	"/ui":          {{"GET /ui/", "leader", "ur", ""}},
 	"/debug":       {{"GET /debug/vars", "memstats", "lr", ""}},

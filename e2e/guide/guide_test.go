@@ -230,6 +230,7 @@ var foreignFlags = []string{
 	"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from",
 	"restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set", "image",
 	"disable-agent", "datastore-", "secrets-encryption", "resolv-conf", "default-local-storage-path", "cluster-cidr",
+	"delete-after", "server", "user-id",
 }
 
 // TestFlagsAreInTheReference checks that every flag mentioned in a guide exists.

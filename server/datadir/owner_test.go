@@ -25,6 +25,9 @@ func TestFilesOfRoot(t *testing.T) {
 		os.WriteFile(d.File(tokenFile), nil, 0o600), os.Chown(d.File(tokenFile), other, other), os.Chown(dir, service, service)); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Chown(log, service, service); err != nil {
+		t.Fatal(err)
+	}
 	closed(t, d)
 	for path, want := range map[string]uint32{
 		d.File(identityFile): service, d.File(lockFile): service, d.Database(): service, segment: service, snapshot: service,
