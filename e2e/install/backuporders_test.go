@@ -48,7 +48,7 @@ func TestBackupChangesOnlyByOrder(t *testing.T) {
 	}
 	repeatOldLine()
 	b.Poweroff()
-	a.Must("limpet-uninstall.sh --force --delete-snapshots")
+	a.Must("limpet-uninstall.sh --force --delete-snapshots; rm -rf /etc/rancher /etc/default/k3s")
 	a.AsUser(from, "sh install.sh --restore-from "+next+withKey).MustSucceed()
 	a.waitOutput("limpet backup status", "up to date")
 	repeatOldLine()

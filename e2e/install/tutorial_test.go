@@ -121,7 +121,8 @@ func (u *tutorial) follow(page string, numbers ...string) {
 	}
 	for _, b := range blocks {
 		number, _, _ := strings.Cut(b.Section, ".")
-		if len(numbers) > 0 && !slices.Contains(numbers, number) {
+		isWanted := len(numbers) == 0 || slices.Contains(numbers, number)
+		if !isWanted || b.Language != "sh" {
 			continue
 		}
 		steps, err := b.Steps()

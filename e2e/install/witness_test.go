@@ -145,7 +145,7 @@ func TestWitnessSettings(t *testing.T) {
 	m.checkRefusals(map[string]string{"--witness invite": "does not take the variable LIMPET_TOKEN"}, tokenOption)
 
 	before := m.fileNames()
-	const status = "limpet witness status --address [::1]:2400"
+	const status = "limpet witness status --address '[::1]:2400'"
 	text := m.Install(from, "--witness=/root/here/invite --name router --data-dir=/srv/votes --listen-status-address [::1]:2400",
 		"LIMPET_WITNESS_MAX_LOG_BYTES=2MiB").MustSucceed()
 	checkSays(t, text, "[WARN]  the witness has not reached a member", status)
