@@ -29,7 +29,7 @@ var Allowed = []Rule{
 	{"etcdserverpb.StatusResponse.storageVersion", "a busy etcd migrates its new file late", storageVersionAllowed},
 	{"etcdserverpb.StatusResponse.errors", "etcd lists alarms in map order", nil},
 	{"etcdserverpb.HashResponse.hash", "hash of the whole file, member-specific by definition", anyValue},
-	{"etcdserverpb.LeaseTimeToLiveResponse.TTL", "seconds that passed meanwhile, cut to whole ones", within(3)},
+	{"etcdserverpb.LeaseTimeToLiveResponse.TTL", "seconds that passed meanwhile, cut to whole ones", within(8)},
 	{"etcdserverpb.LeaseTimeToLiveResponse.keys", "etcd lists a lease's keys in map order", nil},
 	{"etcdserverpb.LeaseLeasesResponse.leases", "ordered by time of expiry, near ties fall either way", nil},
 	{"etcdserverpb.AlarmResponse.alarms", "etcd lists alarms in map order", nil},

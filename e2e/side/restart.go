@@ -23,7 +23,15 @@ func (s *Session) restart() {
 		} else if exit := target.Server.Terminate(stopDeadline); !exit.Clean(target.Server.Kind) {
 			s.t.Errorf("%s ended with %+v on SIGTERM", target.Label, exit)
 		}
-		target.Server.Run()
+	}
+	// A start renews all leases. So both start at once, or the time of one's stop and start would show in each TTL.
+	for _, target := range s.Targets() {
+		target.Server.Launch()
+	}
+	for _, target := range s.Targets() {
+		if err := target.Server.Ready(); err != nil {
+			s.t.Fatalf("%s is not ready: %v", target.Label, err)
+		}
 		target.Connect(s.t)
 	}
 	s.loginRoot()
