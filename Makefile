@@ -109,11 +109,12 @@ test-race:
 
 # The next three targets divide test-race for .ci/run, with a sample of the stories.
 test-race-core:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/internal/testbed)')
-	LIMPET_LONG_TESTS=1 $(GO) test ./cli # its long tests, in case test-race-commands does not follow
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/server$$|/archive|/backup|/internal/testbed)')
+	LIMPET_LONG_TESTS=1 $(GO) test ./cli ./server ./archive ./backup # their long tests, in case test-race-commands does not follow
 
 test-race-commands:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) . ./cli/... $$($(GO) list ./internal/testbed/... | grep -v /stories)
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) . ./cli/... ./server ./archive ./backup \
+		$$($(GO) list ./internal/testbed/... | grep -v /stories)
 
 test-race-stories:
 	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1
