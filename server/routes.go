@@ -38,12 +38,15 @@ var routes = map[string]routeAccess{
 	ops.WearPath: forKeys, keyhistory.HistoryPath: forKeys, keyhistory.RevisionPath: forKeys,
 }
 
-// findRoute accepts an unclean path, to which the handlers answer with a redirect.
+// findRoute tries the path as it is first, as the handlers do: a v2 key may have escaped dots. They answer any other
+// unclean path with a redirect.
 func findRoute(requested string) (_ routeAccess, isFound bool) {
-	clean := path.Clean("/" + requested)
-	for route, access := range routes {
-		if clean == route || strings.HasPrefix(clean, route+"/") {
-			return access, true
+	for _, candidate := range []string{requested, path.Clean("/" + requested)} {
+		for route, access := range routes {
+			isBelow := route != "/" && strings.HasPrefix(candidate, route+"/")
+			if candidate == route || isBelow {
+				return access, true
+			}
 		}
 	}
 	return 0, false
