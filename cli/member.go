@@ -231,13 +231,12 @@ func eraseCommand() *cli.Command {
 			"limpet member remove.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", Required: true},
-			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
+			program.YesFlag(),
 		},
 		Action: func(c *cli.Context) error {
 			dir := c.String("data-dir")
-			question := "This removes all data of the member in " + dir + ". Type yes to continue: "
-			if !c.Bool("yes") && !program.Confirm(c.App.Writer, question) {
-				return errors.New("nothing was changed")
+			if err := program.Confirm(c, "This removes all data of the member in "+dir+"."); err != nil {
+				return err
 			}
 			left, err := server.EraseDataDir(dir)
 			if len(left) > 0 {
@@ -305,17 +304,18 @@ func foundCommand() *cli.Command {
 			"Do this only if no missing member has data: the new cluster is empty.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.BoolFlag{Name: "yes", Usage: "do not ask"},
+			program.YesFlag(),
 		},
 		Action: func(c *cli.Context) error {
 			admin, r, err := setup.AskLocalMember(c)
 			if err != nil {
 				return err
 			}
-			if r.CanFormEarly && !c.Bool("yes") {
-				question := fmt.Sprintf("%s waits %s.\nThis starts a new, empty cluster without the missing members. If one of them has data, start that member instead. Type yes to continue: ", r.Name, r.Waiting)
-				if !program.Confirm(c.App.Writer, question) {
-					return errors.New("nothing was changed")
+			if r.CanFormEarly {
+				warning := fmt.Sprintf("%s waits %s.\nThis starts a new, empty cluster without the missing members. "+
+					"If one of them has data, start that member instead.", r.Name, r.Waiting)
+				if err := program.Confirm(c, warning); err != nil {
+					return err
 				}
 			}
 			if r, err = admin.Found(c.Context); err != nil {

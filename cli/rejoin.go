@@ -48,7 +48,7 @@ func rejoinCommand() *cli.Command {
 			&cli.StringFlag{Name: "cluster-name", EnvVars: serverflags.EnvVars("cluster-name"),
 				Usage: "the member's --cluster-name; needed only if the member is stopped, " +
 					"and is not installed as a service"},
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
+			program.YesFlag(),
 			printer.OutputFlag(),
 		},
 		Action: program.WithArguments(0, 0, func(c *cli.Context, _ []string) error { return rejoin(c) }),
@@ -91,8 +91,8 @@ func rejoin(c *cli.Context) (err error) {
 	text := fmt.Sprintf("This member will move its data aside and join cluster %s on %s.\n%s",
 		r.target.ID, r.target.Names(), sight.Own.Compare(&r.target))
 	_, _ = fmt.Fprintln(c.App.ErrWriter, strings.TrimSpace(text))
-	if !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, "Type yes to continue: ") {
-		return errors.New("nothing was changed; type yes, or add --yes")
+	if err := program.Confirm(c, ""); err != nil {
+		return err
 	}
 	if r.service == nil || r.waitsForOthers {
 		return r.run(old)
@@ -222,16 +222,15 @@ func keepCommand() *cli.Command {
 			"On each member of a rehearsal, this command turns the rehearsal into the real cluster.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
+			program.YesFlag(),
 		},
 		Action: program.WithArguments(0, 0, func(c *cli.Context, _ []string) error {
 			admin, _, err := setup.AskLocalMember(c)
 			if err != nil {
 				return err
 			}
-			const question = "If the other cluster still runs, you get a split brain. Type yes to continue: "
-			if !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, question) {
-				return errors.New("nothing was changed; type yes, or add --yes")
+			if err := program.Confirm(c, "If the other cluster still runs, you get a split brain."); err != nil {
+				return err
 			}
 			if err := admin.Keep(c.Context); err != nil {
 				return err

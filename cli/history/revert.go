@@ -19,6 +19,7 @@ import (
 	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
 	"limpet/internal/memory"
@@ -59,7 +60,7 @@ func RevertCommand() *cli.Command {
 			&cli.BoolFlag{Name: "delete-all", Usage: "allow a revert that deletes all selected keys, " +
 				"because none existed at the chosen time"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written, with every key"},
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"},
+			program.YesFlag(),
 			printer.OutputFlag()),
 	}, 0, 1, runRevert)
 }

@@ -174,7 +174,7 @@ func salvageMember(c *cli.Context, cfg server.Config) error {
 		Checking: server.Checking{Progress: progress.update}, Keys: archive.RecoveryKeys(keys),
 		Confirm: func(warning string) bool {
 			progress.clear()
-			return program.Confirm(c.App.ErrWriter, warning+"\nType yes to salvage it anyway:\n")
+			return program.Agrees(c, warning+"\nType yes to salvage it anyway:\n")
 		},
 	}, slog.New(slog.DiscardHandler))
 	progress.clear()

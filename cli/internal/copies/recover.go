@@ -87,7 +87,7 @@ func recoverMember(c *cli.Context, r *server.Recovery) error {
 	case !best.Here && !c.Bool("here"):
 		return fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
 			"or give --here to discard that member's newer writes", best.ID, best.Name)
-	case !c.Bool("yes-i-lost-quorum") && !program.Confirm(c.App.Writer,
+	case !c.Bool("yes-i-lost-quorum") && !program.Agrees(c,
 		"The members that do not answer must never run again with their data.\nWrites that only those members had "+
 			"will be lost. Type yes to form a new cluster from this member: "):
 		return errors.New("nothing was changed")

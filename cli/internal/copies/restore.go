@@ -15,6 +15,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -72,7 +73,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; " +
 				"without --data-dir, restore only these files and no data"},
 			recoverykey.Flag(),
-			&cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "replace this node's data without asking"},
+			program.YesFlag(),
 			&cli.BoolFlag{Name: "force", Usage: "restore even if the cluster still runs on other machines"},
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner",

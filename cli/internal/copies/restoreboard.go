@@ -151,18 +151,11 @@ func (b *board) makeMember(
 	if len(b.peers) > 0 {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "Afterwards, run this on each other member: sudo limpet member rejoin")
 	}
-	answer := make(chan bool, 1)
-	// Owner: this call. After a signal, it ends with the process.
-	go func() { answer <- c.Bool("yes") || program.Confirm(c.App.ErrWriter, "Type yes to continue: ") }()
-	select {
-	case agrees := <-answer:
-		if agrees {
-			ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
-			return made, change.WithoutK3s(ctx, w, b.cfg.DataDir, func() error { return b.switchData(ctx, w) })
-		}
-	case <-c.Context.Done():
+	if err := program.Confirm(c, ""); err != nil {
+		return made, err
 	}
-	return made, errors.New("nothing was changed; type yes, or add --yes")
+	ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
+	return made, change.WithoutK3s(ctx, w, b.cfg.DataDir, func() error { return b.switchData(ctx, w) })
 }
 
 // switchData also starts the service after a failure, with the data that the directory has then.

@@ -36,7 +36,7 @@ func Command() *cli.Command {
 	return &cli.Command{Name: "k3s", Usage: usage, Subcommands: []*cli.Command{{
 		Name: "setup", Usage: usage, Description: description,
 		Flags: []cli.Flag{
-			&cli.BoolFlag{Name: "yes", Usage: "do not ask for confirmation"},
+			program.YesFlag(),
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show the plan"},
 			&cli.BoolFlag{Name: "undo", Usage: "roll back to the previous datastore and settings"},
 			&cli.BoolFlag{Name: "no-import", Usage: "do not import k3s's data, " +
@@ -106,9 +106,10 @@ func run(c *cli.Context, _ []string) error {
 		p.Done = true
 	case c.Bool("dry-run"):
 		b.say("Nothing was changed (--dry-run).")
-	case !c.Bool("yes") && !program.Confirm(c.App.ErrWriter, "Type yes to continue: "):
-		return errors.New("nothing was changed; type yes, or add --yes")
 	default:
+		if err := program.Confirm(c, ""); err != nil {
+			return err
+		}
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave k3s stopped
 		if err := cmdline.CancelOnSignal(func(c *cli.Context) error { return apply(c.Context, p) })(c); err != nil {
 			return err

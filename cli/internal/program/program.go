@@ -3,7 +3,6 @@
 package program
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -184,13 +183,6 @@ func StopSignals() []os.Signal {
 		ends = append(ends, syscall.SIGHUP)
 	}
 	return ends
-}
-
-// Confirm prints a question, and reports whether the answer on the standard input is yes.
-func Confirm(w io.Writer, question string) bool {
-	_, _ = fmt.Fprint(w, question)
-	line, _ := bufio.NewReader(os.Stdin).ReadString('\n')
-	return strings.TrimSpace(line) == "yes"
 }
 
 // WithArguments returns an action that calls do if the command has minArgs to maxArgs arguments.

@@ -1,0 +1,46 @@
+package program
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+)
+
+// YesFlag returns the flag with which Confirm does not ask.
+func YesFlag() cli.Flag {
+	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
+}
+
+// Confirm returns an error unless the command has --yes, or the user agrees. warning may be empty.
+func Confirm(c *cli.Context, warning string) error {
+	if c.Bool("yes") || Agrees(c, strings.TrimSpace(warning+" Type yes to continue:")+" ") {
+		return nil
+	}
+	return errors.New("nothing was changed; type yes, or add --yes")
+}
+
+// Agrees prints a question to the standard error, and reports whether the next line of the standard input is yes.
+// A hang-up and the end of c.Context count as no.
+func Agrees(c *cli.Context, question string) bool {
+	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGHUP)
+	defer stop()
+	_, _ = fmt.Fprint(c.App.ErrWriter, question)
+	input, answer := bufio.NewReader(os.Stdin), make(chan string, 1)
+	// Owner: this call. After a signal, it ends with the process.
+	go func() {
+		line, _ := input.ReadString('\n')
+		answer <- line
+	}()
+	select {
+	case line := <-answer:
+		return strings.TrimSpace(line) == "yes"
+	case <-ctx.Done():
+		return false
+	}
+}
