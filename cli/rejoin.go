@@ -1,16 +1,12 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -23,13 +19,9 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/cluster"
 	"limpet/internal/site"
-	"limpet/internal/wait"
 	"limpet/server"
 	"limpet/server/datadir"
 )
-
-// rejoinPatience is how long limpet member rejoin waits for a member that has not begun to join.
-const rejoinPatience = time.Minute
 
 func rejoinCommand() *cli.Command {
 	return &cli.Command{
@@ -57,30 +49,39 @@ func rejoinCommand() *cli.Command {
 
 // rejoining is a run of limpet member rejoin.
 type rejoining struct {
-	c       *cli.Context
-	cfg     server.Config
-	service *change.Service // nil: the member is started by hand
-	runs    bool
-	target  site.Cluster
+	*change.Node
+	c      *cli.Context
+	runs   bool
+	target site.Cluster
 	// waitsForOthers: the target takes no member until the other members of this one's cluster have left, too.
 	waitsForOthers bool
 }
 
-func rejoin(c *cli.Context) (err error) {
-	r := &rejoining{c: c}
-	if r.cfg, r.service, err = localMember(c); err != nil {
+func rejoin(c *cli.Context) error {
+	dir, err := connect.DataDir(c)
+	if err != nil {
 		return err
 	}
-	old, err := datadir.ReadIdentity(r.cfg.DataDir)
+	r := &rejoining{Node: change.FindNodeIn(dir), c: c}
+	if r.Node == nil {
+		r.Node = &change.Node{Config: server.DefaultConfig()}
+		r.Config.DataDir, r.Config.ClusterName = dir, c.String("cluster-name")
+	}
+	return r.Run(c, r.askAndSwitch)
+}
+
+func (r *rejoining) askAndSwitch() error {
+	c := r.c
+	old, err := datadir.ReadIdentity(r.Config.DataDir)
 	if errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("%s cannot be read: run the command with sudo", r.cfg.DataDir)
+		return fmt.Errorf("%s cannot be read: run the command with sudo", r.Config.DataDir)
 	} else if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s has no member: start limpet, which joins automatically, or give --data-dir",
-			r.cfg.DataDir)
+			r.Config.DataDir)
 	} else if err != nil {
 		return err
 	}
-	sight, runs, err := server.LookAtSite(c.Context, r.cfg, "")
+	sight, runs, err := server.LookAtSite(c.Context, r.Config, "")
 	if err != nil {
 		return err
 	}
@@ -94,31 +95,10 @@ func rejoin(c *cli.Context) (err error) {
 	if err := program.Confirm(c, ""); err != nil {
 		return err
 	}
-	if r.service == nil || r.waitsForOthers {
-		return r.run(old)
+	if r.Service == nil || r.waitsForOthers {
+		return r.switchMember(old)
 	}
-	var stop context.CancelFunc // a signal must not leave k3s stopped
-	c.Context, stop = signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
-	return change.WithoutK3s(c.Context, c.App.ErrWriter, r.cfg.DataDir, func() error { return r.run(old) })
-}
-
-// localMember returns the settings of the member that a command means, and its service if it has one.
-func localMember(c *cli.Context) (cfg server.Config, service *change.Service, err error) {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return cfg, nil, err
-	}
-	if m, _ := connect.FindInstalledMember(); m != nil && m.Config.DataDir == dir {
-		service = change.FindService(cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile))
-		if service != nil {
-			m.Config.Service.Name = service.Name
-		}
-		return m.Config, service, nil
-	}
-	cfg = server.DefaultConfig()
-	cfg.DataDir, cfg.ClusterName = dir, c.String("cluster-name")
-	return cfg, nil, nil
+	return r.WithoutK3s(c.Context, c.App.ErrWriter, func() error { return r.switchMember(old) })
 }
 
 // chooseTarget returns the cluster with the ID wanted, or else the only one that has a leader. A member that does not
@@ -156,21 +136,24 @@ func chooseTarget(sight *site.Sight, wanted string, runs bool) (site.Cluster, er
 		"and the same token and --cluster-name as this member" + found)
 }
 
-// run switches the member, whose identity is old.
-func (r *rejoining) run(old datadir.Identity) error {
-	ctx, restarts := context.WithoutCancel(r.c.Context), r.service != nil && !r.runs
+// switchMember replaces the member whose identity is old.
+func (r *rejoining) switchMember(old datadir.Identity) error {
+	ctx, restarts := context.WithoutCancel(r.c.Context), r.Service != nil && !r.runs
 	if restarts { // the service manager may start it again and again
-		if err := r.service.Stop(ctx); err != nil {
+		if err := r.Service.Stop(ctx); err != nil {
 			return err
 		}
 	}
-	if err := server.Rejoin(ctx, r.cfg, r.runs, r.target); err != nil {
+	if err := server.Rejoin(ctx, r.Config, r.runs, r.target); err != nil {
+		if restarts {
+			return fmt.Errorf("%w. %s is stopped: fix the cause, and repeat the command", err, r.Service.Name)
+		}
 		return err
 	}
 	text := "start the member: it then joins cluster " + r.target.ID.String()
 	switch {
 	case restarts:
-		if err := r.service.Restart(ctx); err != nil {
+		if err := r.Service.Restart(ctx); err != nil {
 			return err
 		}
 	case r.waitsForOthers:
@@ -179,36 +162,29 @@ func (r *rejoining) run(old datadir.Identity) error {
 	hasJoined := restarts || r.runs && !r.waitsForOthers
 	if hasJoined {
 		if err := r.awaitJoin(old); err != nil {
-			return err
+			return fmt.Errorf("%w. The member keeps trying to join; to see how far it is, run: limpet status", err)
 		}
 		text = "this member has joined cluster " + r.target.ID.String()
-		if r.service == nil {
+		if r.Service == nil {
 			text += "; restart clients that have used it, such as k3s"
 		}
 	}
 	text += fmt.Sprintf("\nits old data is in %s/old-%x-*; delete it once everything works",
-		r.cfg.DataDir, old.Cluster())
+		r.Config.DataDir, old.Cluster())
 	return program.PrintResult(r.c, map[string]any{"cluster_id": r.target.ID, "joined": hasJoined}, "%s\n", text)
 }
 
-// awaitJoin returns when the new member has caught up. The wait has no time limit while the member has a leader.
+// awaitJoin returns when the new member has caught up.
 func (r *rejoining) awaitJoin(old datadir.Identity) error {
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, "joining")
-	defer printer.NewProgressLine("copying the cluster's data").Clear()
-	for since := time.Now(); wait.Sleep(r.c.Context.Done(), 250*time.Millisecond); {
-		report, err := server.AdminOf(r.cfg.DataDir).Report(r.c.Context)
-		isIn := err == nil && report.Member != old.MemberID && report.Leader != ""
+	return r.Await(r.c.Context, func(report *cluster.Report) error {
+		// A member reports its name after it has caught up.
 		hasReported := func(m cluster.MemberReport) bool { return m.ID == report.Member && m.Name != "" }
-		switch {
-		case isIn && slices.ContainsFunc(report.Members, hasReported): // it does that after it has caught up
-			return nil
-		case isIn:
-			since = time.Now()
-		case time.Since(since) > rejoinPatience:
-			return errors.New("the member has not joined yet: limpet doctor says why")
+		if report.Member == old.MemberID || report.Leader == "" || !slices.ContainsFunc(report.Members, hasReported) {
+			return errors.New("the member has not joined yet")
 		}
-	}
-	return r.c.Context.Err()
+		return nil
+	})
 }
 
 func keepCommand() *cli.Command {

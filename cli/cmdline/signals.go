@@ -12,8 +12,8 @@ import (
 )
 
 // CancelOnSignal returns an action that runs do, and cancels its context on the first signal to stop, so that
-// do can remove unfinished files and start the services that it has stopped. The second signal ends the process,
-// unless it is a hang-up: a terminal that closes sends two.
+// do can remove unfinished files. The second signal ends the process, unless it is a hang-up: a terminal that closes
+// sends two.
 func CancelOnSignal(do cli.ActionFunc) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		ctx, cancel := context.WithCancelCause(c.Context)

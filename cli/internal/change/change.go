@@ -124,7 +124,7 @@ func (c *Change) warn(format string, args ...any) {
 }
 
 // Apply checks, prints and writes the change. If that or the restart fails, it puts the old files back, and restarts
-// a service that was running.
+// a service that was running. Except for a dry run, it must be called within Node.Run.
 func (c *Change) Apply(ctx context.Context, o Options) error {
 	if err := c.check(ctx, o); err != nil {
 		return err
@@ -140,16 +140,13 @@ func (c *Change) Apply(ctx context.Context, o Options) error {
 		c.show(changes)
 		return nil
 	}
-	lock, err := os.Open(filepath.Dir(c.file))
-	if err != nil {
-		return err
-	}
-	defer func() { _ = lock.Close() }()
-	isBusy := c.Service != nil && fileutil.TryLock(lock) != nil
-	if now, _ := os.ReadFile(c.file); isBusy || !bytes.Equal(now, c.before) {
+	if now, _ := os.ReadFile(c.file); !bytes.Equal(now, c.before) {
 		return fmt.Errorf("another command is changing %s: wait until it finishes, and try again", c.file)
 	}
 	r := &run{Change: c, Options: o, differs: changes != "", besides: besides, wasRunning: c.Service.IsRunning(ctx)}
+	if ctx.Err() != nil { // so wasRunning and the checks may be wrong
+		return fmt.Errorf("%w. Nothing was changed", context.Cause(ctx))
+	}
 	return r.apply(ctx)
 }
 

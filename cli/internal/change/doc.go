@@ -1,7 +1,8 @@
 // Package change answers: how do the settings of a board change, without harm to its data or its cluster?
 //
 // A Change is checked, shown and written together with the files of the Service. On request the member is restarted,
-// and the change is undone if the member does not serve.
+// and the change is undone if the member does not serve. Node.Run has the lock and the signals of this and of all
+// other commands that stop the member or k3s.
 //
 //  1. Nothing is written before all checks have passed.
 //  2. Secrets, folders and the unit's permissions exist before the configuration file names them. So a power cut

@@ -6,9 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"limpet/cli/printer"
@@ -27,12 +25,14 @@ func K3sStartTime(dataDir string) time.Duration {
 
 // WithoutK3s calls replaceData. If k3s runs, it is stopped meanwhile, since its controllers remember the old data. It
 // is started again also after a failure.
-func WithoutK3s(ctx context.Context, w io.Writer, dataDir string, replaceData func() error) (err error) {
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave services stopped
+func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() error) (err error) {
+	if ctx.Err() != nil {
+		return fmt.Errorf("%w. Nothing was changed", context.Cause(ctx))
+	}
 	ctx = context.WithoutCancel(ctx)
 	if IsRunning(ctx, "k3s") {
 		defer func() {
-			ctx, cancel := context.WithTimeout(ctx, K3sStartTime(dataDir))
+			ctx, cancel := context.WithTimeout(ctx, K3sStartTime(n.Config.DataDir))
 			defer cancel()
 			_, _ = fmt.Fprintln(w, "starting k3s")
 			defer printer.NewProgressLine("k3s").Clear()

@@ -25,7 +25,6 @@ import (
 // BackupCommand returns limpet backup.
 func BackupCommand() *cli.Command {
 	commands := cmdline.AllCancelOnSignal(
-		backupEnableCommand(),
 		backupDisableCommand(),
 		backupStatusCommand(),
 		backupFlagsCommand(),
@@ -83,7 +82,8 @@ func BackupCommand() *cli.Command {
 		},
 	)
 	return &cli.Command{
-		Name: "backup", Usage: "set up, show and check the continuous backup", Subcommands: commands,
+		Name: "backup", Usage: "set up, show and check the continuous backup",
+		Subcommands: slices.Insert(commands, 0, backupEnableCommand()), // change.Node handles its signals
 		Description: "After limpet backup enable PLACE, a cluster uploads each change to a directory or a bucket\n" +
 			"within seconds. limpet restore provides point-in-time recovery from that backup.",
 	}

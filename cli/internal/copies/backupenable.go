@@ -16,7 +16,6 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cli/cmdline"
-	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -71,11 +70,16 @@ func backupEnableCommand() *cli.Command {
 			if c.IsSet("data-dir") {
 				return shareOwnFlags(c, args[0])
 			}
+			node, err := change.FindNode()
+			if node == nil || node.Service == nil || os.Geteuid() != 0 {
+				return cmp.Or(err, errors.New("this command changes an installed service: run it with sudo on a "+
+					"node. Without a service, run limpet server --backup PLACE; see limpet help backup"))
+			}
 			e := &backupEnabler{c: c, out: c.App.Writer, place: args[0]}
 			if c.String("output") == "json" {
 				e.out = c.App.ErrWriter
 			}
-			return e.run()
+			return node.Run(c, e.run)
 		}),
 	}
 }
@@ -189,10 +193,11 @@ func (e *backupEnabler) apply() error {
 			return err
 		}
 		if err := e.change.Apply(e.c.Context, options); err != nil {
-			return err
+			return fmt.Errorf("%w. The member may have begun to upload: keep the recovery key, "+
+				"and run this command again with --recovery-key-file", err)
 		}
 	}
-	if err := server.AdminOf(e.old.DataDir).ShareBackup(e.c.Context); err != nil {
+	if err := server.AdminOf(e.old.DataDir).ShareBackup(context.WithoutCancel(e.c.Context)); err != nil {
 		return fmt.Errorf("the other members may lack the new settings: %w. Keep the recovery key, "+
 			"and run this command again", err)
 	}
@@ -212,12 +217,7 @@ func (e *backupEnabler) needsNoFlags() bool {
 
 // begin reads the settings, and asks the cluster for those that it remembers.
 func (e *backupEnabler) begin() (err error) {
-	file := cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
-	if change.FindService(file) == nil || os.Geteuid() != 0 {
-		return errors.New("this command changes an installed service: run it with sudo on a node. Without a service, " +
-			"run limpet server --backup PLACE; see limpet help backup")
-	}
-	if e.change, err = change.Begin(file, e.out, e.c.App.ErrWriter); err != nil {
+	if e.change, err = change.Begin(change.InstalledFile(), e.out, e.c.App.ErrWriter); err != nil {
 		return err
 	}
 	if e.old, err = backupplace.InstalledConfig(); err != nil {

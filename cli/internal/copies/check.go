@@ -78,21 +78,12 @@ func checkedConfig(c *cli.Context) (server.Config, error) {
 	if err != nil {
 		return server.Config{}, err
 	}
-	if m, _ := connect.FindInstalledMember(); m != nil && isSameFile(m.Config.DataDir, dir) {
-		if s := change.FindService(cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)); s != nil {
-			m.Config.Service.Name = s.Name // it names the directory of the shared backup settings
-		}
-		return m.Config, nil
+	if n := change.FindNodeIn(dir); n != nil {
+		return n.Config, nil
 	}
 	cfg, err := serverflags.ReadVariables()
 	cfg.DataDir = dir
 	return cfg, err
-}
-
-func isSameFile(a, b string) bool {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
 }
 
 // fileProgress shows on a terminal which file is being read.

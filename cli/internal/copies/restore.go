@@ -84,7 +84,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 				Usage: "directory in which to build the database (default: next to the data directory)"},
 			&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: chosen at its first start)"},
 		}, slices.DeleteFunc(restoreFlags(), func(f cli.Flag) bool { return !slices.Contains(ofMember, f.Names()[0]) }), backupPlaceFlags()),
-		Action: cmdline.CancelOnSignal(func(c *cli.Context) error { return restore(c, version) }),
+		Action: func(c *cli.Context) error { return restore(c, version) },
 	}
 }
 
@@ -107,6 +107,14 @@ func restore(c *cli.Context, version string) (err error) {
 		return err
 	}
 	r.cfg = restoreConfig(c, version)
+	if r.board != nil {
+		return r.board.Run(c, func() error { return r.restoreFrom(source, cluster) })
+	}
+	return cmdline.CancelOnSignal(func(*cli.Context) error { return r.restoreFrom(source, cluster) })(c)
+}
+
+func (r *backupRestore) restoreFrom(source, cluster string) error {
+	c := r.c
 	if isFileSource(source, source != c.String("from")) {
 		for _, name := range []string{"at", "rev", "files", "cluster", "member", "config-file"} {
 			if c.IsSet(name) {
@@ -119,7 +127,7 @@ func restore(c *cli.Context, version string) (err error) {
 		return err
 	}
 	if r.board != nil {
-		cluster = cmp.Or(cluster, r.board.cfg.ClusterName)
+		cluster = cmp.Or(cluster, r.board.Config.ClusterName)
 	}
 	return withLines(c, source, cluster, r.run)
 }

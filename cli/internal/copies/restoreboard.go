@@ -14,14 +14,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/archive"
-	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
-	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
 	"limpet/internal/site"
 	"limpet/server"
@@ -32,8 +30,7 @@ const reportTimeout = 10 * time.Second
 
 // board is the installed member whose data limpet restore replaces.
 type board struct {
-	cfg     server.Config
-	service *change.Service
+	*change.Node
 	cluster string   // its ID; empty if the identity is lost
 	peers   []string // addresses of the other members
 	origin  site.Origin
@@ -44,30 +41,29 @@ type board struct {
 // findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags
 // that describe the member.
 func findBoard(c *cli.Context) (*board, error) {
-	service := change.FindService(cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile))
-	if service == nil || slices.ContainsFunc([]string{"data-dir", "config-file", "files"}, c.IsSet) {
+	hasService := change.FindService(change.InstalledFile()) != nil
+	if !hasService || slices.ContainsFunc([]string{"data-dir", "config-file", "files"}, c.IsSet) {
 		return nil, nil
 	}
-	m, err := connect.FindInstalledMember()
+	node, err := change.FindNode()
 	switch {
 	case os.Geteuid() != 0:
 		return nil, errors.New("limpet restore needs --data-dir, or sudo to replace this node's data")
-	case m == nil:
+	case node == nil:
 		return nil, err
 	case !c.Bool("yes") && !printer.IsTerminal(os.Stdin):
 		return nil, errors.New("limpet restore needs --data-dir, or --yes to replace this node's data")
 	case slices.ContainsFunc([]string{"name", "wal-dir", "token", "token-file"}, c.IsSet):
 		return nil, errors.New("this node keeps its name, token and --wal-dir: omit these flags, or give --data-dir")
 	}
-	b, dir := &board{cfg: m.Config, service: service}, m.Config.DataDir
-	b.cfg.Service.Name = service.Name
+	b, dir := &board{Node: node}, node.Config.DataDir
 	old, _ := datadir.ReadIdentity(dir) // it may be missing or damaged
 	b.cluster = old.ClusterID
 	b.peers = cluster.OpenRoster(filepath.Join(dir, datadir.PeersFile)).Addresses(old.Member())
 	b.origin = old.Site.Successor(site.ID(old.Cluster()))
-	b.origin.IsTrial = old.Site.IsTrial && b.cfg.Backup.Place == ""
+	b.origin.IsTrial = old.Site.IsTrial && b.Config.Backup.Place == ""
 	return b, cmp.Or(datadir.Inspect(dir), datadir.CheckNoSalvage(dir),
-		c.Set("data-dir", dir), c.Set("name", b.cfg.Name), c.Set("wal-dir", b.cfg.WALDir))
+		c.Set("data-dir", dir), c.Set("name", b.Config.Name), c.Set("wal-dir", b.Config.WALDir))
 }
 
 // snapshotPath adds the board's folder of snapshots to a bare name, unless that file exists. b may be nil.
@@ -75,14 +71,14 @@ func (b *board) snapshotPath(name string) string {
 	if _, err := os.Stat(name); b == nil || err == nil || name != filepath.Base(name) {
 		return name
 	}
-	return filepath.Join(settings.SnapshotDir(&b.cfg).Path, name)
+	return filepath.Join(settings.SnapshotDir(&b.Config).Path, name)
 }
 
 // checkOwn refuses a line of another cluster, unless a source, --cluster or the cluster's name has chosen it. The
 // board's own backup may be missing from a shared place. b may be nil.
 func (b *board) checkOwn(c *cli.Context, line *archive.Line, all []*archive.Line) error {
 	isChosen := c.Args().Present() || c.String("from") != "" || c.String("cluster") != ""
-	if b == nil || isChosen || b.cfg.ClusterName != "" || b.cluster == "" {
+	if b == nil || isChosen || b.Config.ClusterName != "" || b.cluster == "" {
 		return nil
 	}
 	if line != nil && backupplace.IsOf(line, b.cluster) {
@@ -100,7 +96,7 @@ func (b *board) revisionsAfter(ctx context.Context, line *archive.Line, rev int6
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	report, err := server.AdminOf(b.cfg.DataDir).Report(ctx)
+	report, err := b.Report(ctx)
 	if err != nil {
 		return 0
 	}
@@ -116,33 +112,25 @@ func (b *board) makeMember(
 		return makeMember(c, cfg, r, "warn")
 	}
 	r.Site = b.origin
-	if err := checkSite(c, b.cfg, &r); err != nil {
+	if err := checkSite(c, b.Config, &r); err != nil {
 		return made, err
 	}
-	if _, err := os.Stat(b.cfg.DataDir); err != nil {
-		if err := b.service.MakeFolder(b.cfg.DataDir); err != nil {
+	if _, err := os.Stat(b.Config.DataDir); err != nil {
+		if err := b.Service.MakeFolder(b.Config.DataDir); err != nil {
 			return made, err
 		}
 	}
-	lock, err := os.Open(filepath.Dir(b.service.Config)) // limpet config set takes the same lock
-	if err != nil {
+	if err := datadir.ClearStaged(b.Config.DataDir); err != nil {
 		return made, err
 	}
-	defer func() { _ = lock.Close() }()
-	if fileutil.TryLock(lock) != nil {
-		return made, errors.New("another command is changing this member: wait until it has ended")
-	}
-	if err := datadir.ClearStaged(b.cfg.DataDir); err != nil {
-		return made, err
-	}
-	defer func() { err = errors.Join(err, datadir.ClearStaged(b.cfg.DataDir)) }()
-	cfg.DataDir = filepath.Join(b.cfg.DataDir, datadir.StagedFolder)
+	defer func() { err = errors.Join(err, datadir.ClearStaged(b.Config.DataDir)) }()
+	cfg.DataDir = filepath.Join(b.Config.DataDir, datadir.StagedFolder)
 	if made, err = makeMember(c, cfg, r, "warn"); err != nil {
 		return made, err
 	}
-	_, noToken := server.StoredToken(b.cfg.DataDir)
+	_, noToken := server.StoredToken(b.Config.DataDir)
 	made.Secured = noToken == nil
-	if b.cfg.Backup.Place != "" {
+	if b.Config.Backup.Place != "" {
 		made.OldBackup = nil
 	}
 	_, _ = fmt.Fprintf(c.App.ErrWriter, "%sThis replaces all data on this node. limpet stops, moves its data aside, "+
@@ -155,18 +143,18 @@ func (b *board) makeMember(
 		return made, err
 	}
 	ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
-	return made, change.WithoutK3s(ctx, w, b.cfg.DataDir, func() error { return b.switchData(ctx, w) })
+	return made, b.WithoutK3s(c.Context, w, func() error { return b.switchData(ctx, w) })
 }
 
 // switchData also starts the service after a failure, with the data that the directory has then.
 func (b *board) switchData(ctx context.Context, w io.Writer) error {
-	if err := b.service.Stop(ctx); err != nil {
-		return errors.Join(err, b.service.Restart(ctx))
+	if err := b.Service.Stop(ctx); err != nil {
+		return errors.Join(err, b.Service.Restart(ctx))
 	}
-	folder, err := datadir.UseStaged(b.cfg.DataDir)
+	folder, err := datadir.UseStaged(b.Config.DataDir)
 	if err == nil {
 		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it once everything works\nstarting limpet\n", folder)
 		err = k3s.Installed().WriteKeys(b.k3sKeys)
 	}
-	return errors.Join(err, b.service.Restart(ctx))
+	return errors.Join(err, b.Service.Restart(ctx))
 }

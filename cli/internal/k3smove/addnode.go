@@ -41,9 +41,6 @@ func addNodeCommand() *cli.Command {
 }
 
 func addNode(c *cli.Context, _ []string) error {
-	if os.Geteuid() != 0 {
-		return errNotRoot
-	}
 	b, err := examine(c)
 	if err != nil {
 		return err

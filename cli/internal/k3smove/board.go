@@ -2,16 +2,15 @@ package k3smove
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"io"
 	"os"
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
 	"limpet/cluster"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -22,12 +21,12 @@ type board struct {
 	c   *cli.Context
 	out io.Writer
 
-	file    string // the member's configuration
-	member  k3s.Member
-	service *change.Service
-	report  *cluster.Report // empty unless the member runs
-	store   k3s.Datastore
-	hasK3s  bool
+	file   string // the member's configuration
+	member k3s.Member
+	node   *change.Node
+	report *cluster.Report // empty unless the member runs
+	store  k3s.Datastore
+	hasK3s bool
 
 	otherEtcds []etcdMember // see findOtherEtcds
 
@@ -38,22 +37,47 @@ type board struct {
 	revision  int64   // of the member at that time
 }
 
+func findNode() (*change.Node, error) {
+	if os.Geteuid() != 0 {
+		return nil, errors.New("only root may change limpet and k3s: run the command with sudo")
+	}
+	node, err := change.FindNode()
+	if node == nil || node.Service == nil {
+		return nil, cmp.Or(err, errors.New("limpet is not installed as a service: run sh install.sh --k3s"))
+	}
+	return node, nil
+}
+
+// asChange returns an action that examines the board and calls do, both within Node.Run.
+func asChange(do func(*board) error) cli.ActionFunc {
+	return program.WithArguments(0, 0, func(c *cli.Context, _ []string) error {
+		node, err := findNode()
+		if err != nil {
+			return err
+		}
+		return node.Run(c, func() error {
+			b, err := examine(c)
+			if err != nil {
+				return err
+			}
+			return do(b)
+		})
+	})
+}
+
 func examine(c *cli.Context) (*board, error) {
 	b := &board{c: c, out: c.App.Writer, store: k3s.Installed()}
 	b.hasK3s = b.store.HasServer()
 	if c.String("output") == "json" {
 		b.out = c.App.ErrWriter
 	}
-	b.file = cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
-	installed, err := connect.FindInstalledMember()
-	b.service = change.FindService(b.file)
-	if installed == nil || b.service == nil {
-		return nil, cmp.Or(err, errors.New("limpet is not installed as a service: run sh install.sh --k3s"))
+	node, err := findNode()
+	if err != nil {
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.Context, callTimeout)
-	defer cancel()
-	report, err := server.AdminOf(installed.Config.DataDir).Report(ctx)
-	b.member = k3s.Member{Config: &installed.Config, Running: err == nil}
+	report, err := node.Report(c.Context)
+	b.node, b.file = node, node.Service.Config
+	b.member = k3s.Member{Config: &node.Config, Running: err == nil}
 	b.report = cmp.Or(report, new(cluster.Report))
 	return b, b.readRecord()
 }

@@ -1,6 +1,7 @@
 package k3smove
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -29,7 +30,8 @@ const callTimeout = 30 * time.Second
 // command returns a command that ends with this process. It gets no variables that could name another member.
 func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.SysProcAttr = platform.EndWithParent()
+	cmd.SysProcAttr = cmp.Or(platform.EndWithParent(), new(syscall.SysProcAttr))
+	cmd.SysProcAttr.Setpgid = true                                           // a hang-up must not reach it
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // an import then removes its files
 	for _, name := range []string{"PATH", "HOME", "LIMPET_CONFIG_FILE", "K3S_CONFIG_FILE"} {
 		if value := os.Getenv(name); value != "" {

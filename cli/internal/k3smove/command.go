@@ -1,21 +1,16 @@
 package k3smove
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/cmdline"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
-	"limpet/internal/fileutil"
 	"limpet/internal/shell"
 )
 
@@ -45,7 +40,7 @@ func Command() *cli.Command {
 				Usage: "how long to wait for k3s to become ready; the default grows by one second for each MB of data"},
 			printer.OutputFlag(),
 		},
-		Action: program.WithArguments(0, 0, run),
+		Action: asChange(runSetup),
 	}, addNodeCommand()}}
 }
 
@@ -71,30 +66,14 @@ func (p *plan) addIf(isNeeded bool, text string, do func(context.Context) error)
 	}
 }
 
-var errNotRoot = errors.New("only root may change limpet and k3s: run the command with sudo")
-
-func run(c *cli.Context, _ []string) error {
-	if os.Geteuid() != 0 {
-		return errNotRoot
-	}
-	lock, err := os.OpenFile("/run/limpet-k3s-setup.lock", os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = lock.Close() }()
-	if fileutil.TryLock(lock) != nil {
-		return errors.New("another limpet k3s setup is running: wait until it finishes")
-	}
-	b, err := examine(c)
-	if err != nil {
-		return err
-	}
+func runSetup(b *board) error {
+	c := b.c
 	makePlan, apply := b.planSetup, b.setUp
 	if c.Bool("undo") {
-		makePlan, apply = b.planUndo, b.follow
+		makePlan, apply = b.planUndo, b.followToEnd
 	}
 	p, err := makePlan(c.Context)
-	if err != nil {
+	if err := cmp.Or(context.Cause(c.Context), err); err != nil { // an interrupted examination proves nothing
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	b.say("%s", p.Found)
@@ -110,17 +89,15 @@ func run(c *cli.Context, _ []string) error {
 		if err := program.Confirm(c, ""); err != nil {
 			return err
 		}
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a lost ssh connection must not leave k3s stopped
-		if err := cmdline.CancelOnSignal(func(c *cli.Context) error { return apply(c.Context, p) })(c); err != nil {
+		if err := apply(c.Context, p); err != nil {
 			return err
 		}
 		p.Done = true
 	}
 	if !c.Bool("undo") && !c.Bool("dry-run") {
-		c.Context = context.WithoutCancel(c.Context) // CancelOnSignal has ended it
 		next, err := b.nextCommands(c.Context)
 		if err != nil {
-			return err
+			return fmt.Errorf("%w. The setup is done; for the next step, run: sudo limpet k3s setup", err)
 		}
 		p.Next = append(p.Next, next...)
 	}
@@ -137,8 +114,16 @@ func (b *board) say(format string, args ...any) {
 	_, _ = fmt.Fprintln(b.out, shell.Filter(fmt.Sprintf(format, args...)))
 }
 
+// followToEnd ignores a signal, since a rollback has no rollback.
+func (b *board) followToEnd(ctx context.Context, p plan) error {
+	return b.follow(context.WithoutCancel(ctx), p)
+}
+
 func (b *board) follow(ctx context.Context, p plan) error {
 	for i, s := range p.Steps {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		b.say("[%d/%d] %s", i+1, len(p.Steps), s.Text)
 		if err := s.do(ctx); err != nil {
 			return fmt.Errorf("could not %s: %w", s.Text, err)

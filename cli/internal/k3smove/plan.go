@@ -263,7 +263,7 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
 		return fmt.Errorf("limpet already has data. To run k3s on that data, add --no-import. To delete it and "+
 			"import the k3s data, first run %s && limpet member erase --data-dir %s",
-			b.service.Command("stop"), shell.Word(dir))
+			b.node.Service.Command("stop"), shell.Word(dir))
 	}
 	b.isUnused = keys.Header.Revision <= 1
 	return nil

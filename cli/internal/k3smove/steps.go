@@ -9,9 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"limpet/cli/internal/change"
@@ -19,7 +17,6 @@ import (
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/safefile"
-	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -71,7 +68,7 @@ func (b *board) importData(ctx context.Context, settings map[string]string) erro
 
 // stopMember also keeps the member from starting at boot, when it could take the ports of k3s's etcd.
 func (b *board) stopMember(ctx context.Context) error {
-	return errors.Join(startAtBoot(ctx, b.service.Name, false), b.service.Stop(ctx))
+	return errors.Join(startAtBoot(ctx, b.node.Service.Name, false), b.node.Service.Stop(ctx))
 }
 
 // emptyMember stops the member, and moves its files among its snapshots: that folder is on the same disk, and both an
@@ -84,7 +81,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 	snapshots := filepath.Join(dir, datadir.SnapshotsFolder)
 	aside := filepath.Join(snapshots, "k3s-setup-"+datadir.NewID())
 	for _, folder := range []string{dir, snapshots, aside} {
-		if err := b.service.MakeFolder(folder); err != nil {
+		if err := b.node.Service.MakeFolder(folder); err != nil {
 			return err
 		}
 	}
@@ -117,27 +114,15 @@ func (b *board) startMember(ctx context.Context, settings map[string]string) err
 	if err := b.configure(ctx, settings, true); err != nil {
 		return err
 	}
-	return startAtBoot(ctx, b.service.Name, true)
+	return startAtBoot(ctx, b.node.Service.Name, true)
 }
 
-// awaitMember waits until the member answers. There is no limit while it gets the data from a leader.
+// awaitMember waits until the member answers a read.
 func (b *board) awaitMember(ctx context.Context) error {
-	explain := sync.OnceFunc(func() { b.say("waiting for limpet to get the cluster's data") })
-	for since := time.Now(); ; time.Sleep(time.Second) {
+	return b.node.Await(ctx, func(*cluster.Report) error {
 		_, err := b.firstKey(ctx, b.store.Prefix(), 0)
-		r, _ := server.AdminOf(b.member.Config.DataDir).Report(ctx)
-		if err == nil || r == nil {
-			return err
-		}
-		votes := func(m cluster.MemberReport) bool { return m.ID == r.Member && m.Role == "voter" }
-		if r.Leader != "" && r.Leader != r.Member && !slices.ContainsFunc(r.Members, votes) {
-			since = time.Now()
-		}
-		if time.Since(since) > time.Minute {
-			return fmt.Errorf("limpet is not ready: %s; run limpet doctor", cmp.Or(r.Waiting, err.Error()))
-		}
-		explain()
-	}
+		return err
+	})
 }
 
 // readMember notes what checkObjects compares. It returns an error if k3s must not switch.
@@ -235,6 +220,9 @@ func (b *board) startK3s(ctx context.Context, check func(context.Context) error)
 			reason = err
 			time.Sleep(time.Second)
 		}
+	}
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return context.Cause(ctx)
 	}
 	return fmt.Errorf("k3s is not ready after %v (--timeout): %w; see journalctl -u k3s, or /var/log/k3s.log",
 		limit, cmp.Or(reason, ctx.Err()))

@@ -140,7 +140,7 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 		return fmt.Errorf("%w. k3s stays set to use limpet; fix the cause, and run the command again", failure)
 	}
 	b.say("That step failed. Rolling back:")
-	if err := b.follow(context.WithoutCancel(ctx), b.wayBack(b.stored)); err != nil {
+	if err := b.followToEnd(ctx, b.wayBack(b.stored)); err != nil {
 		return fmt.Errorf("%w. During the rollback, limpet %w", failure, err)
 	}
 	return fmt.Errorf("%w. k3s was rolled back to its previous datastore and settings", failure)

@@ -2,6 +2,7 @@ package recoverykey
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -18,7 +19,7 @@ const pastePauseMs = 300
 
 // Ask reads a secret from the terminal on the standard input, which does not show it.
 func Ask(ctx context.Context, prompt string) (string, error) {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, unix.SIGTERM) // the echo must come back after Ctrl-C
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, unix.SIGTERM, unix.SIGHUP) // the echo must come back
 	defer stop()
 	before, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTerminal)
 	if err != nil {
@@ -40,6 +41,9 @@ func Ask(ctx context.Context, prompt string) (string, error) {
 			n, err := os.Stdin.Read(line)
 			text, isDone = text+string(line[:n]), err != nil
 		}
+	}
+	if text == "" && ctx.Err() == nil {
+		return "", errors.New("the input has ended without an answer")
 	}
 	return strings.TrimSpace(text), context.Cause(ctx)
 }

@@ -2,13 +2,12 @@ package setup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/urfave/cli/v2"
 
@@ -176,11 +175,14 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	if isDone, err := change.InstallStep(c.Context, ch, o); isDone {
 		return err
 	}
-	// A lost terminal must not leave the member stopped. Other signals undo the change.
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGINT, syscall.SIGTERM)
-	defer stop()
-	if err := ch.Apply(ctx, o); err != nil {
+	if o.DryRun {
+		return applyConfig(c, ch, file, o)
+	}
+	return ch.Node().Run(c, func() error { return applyConfig(c, ch, file, o) })
+}
+
+func applyConfig(c *cli.Context, ch *change.Change, file string, o change.Options) error {
+	if err := ch.Apply(c.Context, o); err != nil {
 		return err
 	}
 	named := append(c.LocalFlagNames(), c.StringSlice("unset")...)
@@ -189,7 +191,7 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	})
 	if cfg := memberConfig(file); cfg != nil && isAboutBackup && o.Restart && !o.DryRun && !o.ByInstaller {
 		// The cluster may have another value, although the file has not changed. A member that waits has no cluster.
-		_ = server.AdminOf(cfg.DataDir).ShareBackup(ctx, named...)
+		_ = server.AdminOf(cfg.DataDir).ShareBackup(context.WithoutCancel(c.Context), named...)
 	}
 	if !o.DryRun {
 		WarnOfMemberSettings(c, file)

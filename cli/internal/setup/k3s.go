@@ -12,6 +12,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 )
@@ -72,7 +73,7 @@ func K3sCommand() *cli.Command {
 // warns with --force, and if k3s does not read the output.
 func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
 	err := k3s.Installed().CheckService()
-	if old := k3s.Installed().Source(k3s.Member{Config: memberConfig(installedConfigFile())}); old.Kind != "" {
+	if old := k3s.Installed().Source(k3s.Member{Config: memberConfig(change.InstalledFile())}); old.Kind != "" {
 		err = fmt.Errorf("k3s has its data in %v, and would start empty with these settings; migrate the "+
 			"data with limpet k3s setup", old)
 	}

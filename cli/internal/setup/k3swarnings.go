@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/connect"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/serverflags"
 	"limpet/server"
@@ -22,10 +22,6 @@ func printK3sProblems(w io.Writer, problems []string) {
 	for _, text := range problems {
 		_, _ = fmt.Fprintln(w, "limpet: warning:", text)
 	}
-}
-
-func installedConfigFile() string {
-	return cmp.Or(os.Getenv("LIMPET_CONFIG_FILE"), connect.InstalledConfigFile)
 }
 
 // memberConfig returns the settings in a configuration file, or nil if it cannot be read.
@@ -40,7 +36,7 @@ func memberConfig(file string) *server.Config {
 
 // CurrentK3sProblems returns why the k3s on this machine cannot use limpet now.
 func CurrentK3sProblems(ctx context.Context) []string {
-	return k3s.Installed().Problems(ctx, k3s.Member{Config: memberConfig(installedConfigFile()), Running: true})
+	return k3s.Installed().Problems(ctx, k3s.Member{Config: memberConfig(change.InstalledFile()), Running: true})
 }
 
 // WarnOfMemberSettings warns if k3s cannot use a member with the settings in file. If another file has those of the
@@ -50,7 +46,7 @@ func WarnOfMemberSettings(c *cli.Context, file string) {
 	if err != nil {
 		return
 	}
-	if installed, err := os.Stat(installedConfigFile()); err == nil && !os.SameFile(given, installed) {
+	if installed, err := os.Stat(change.InstalledFile()); err == nil && !os.SameFile(given, installed) {
 		return
 	}
 	printK3sProblems(c.App.ErrWriter, k3s.Installed().Problems(c.Context, k3s.Member{Config: memberConfig(file)}))
@@ -58,7 +54,7 @@ func WarnOfMemberSettings(c *cli.Context, file string) {
 
 // warnOfK3sSettings warns if k3s cannot use the installed member with the settings that limpet k3s-config has made.
 func warnOfK3sSettings(c *cli.Context, made *k3sDatastore) {
-	cfg := memberConfig(installedConfigFile())
+	cfg := memberConfig(change.InstalledFile())
 	if cfg == nil || c.IsSet("data-dir") && filepath.Clean(c.String("data-dir")) != filepath.Clean(cfg.DataDir) {
 		return
 	}
@@ -81,6 +77,6 @@ func warnOfAuthEnable(ctx context.Context, w io.Writer, args []string) {
 	if named != "" && !strings.Contains(named, "127.0.0.1") && !strings.Contains(named, "localhost") {
 		return // it may be another cluster
 	}
-	member := k3s.Member{Config: memberConfig(installedConfigFile()), EnablesAuth: true}
+	member := k3s.Member{Config: memberConfig(change.InstalledFile()), EnablesAuth: true}
 	printK3sProblems(w, k3s.Installed().Problems(ctx, member))
 }
