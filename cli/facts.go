@@ -9,10 +9,12 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
+	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
-	"limpet/cli/serverflags"
+	"limpet/cli/internal/setup"
+	"limpet/cli/internal/witnesscli"
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/othertoken"
@@ -21,9 +23,10 @@ import (
 )
 
 // memberFacts has the facts of limpet facts that the small build for a witness lacks. The subject of same-settings
-// is a configuration file, and that of the others is a data directory.
+// is a configuration file, that of stop-refusal a role, and that of the others is a data directory.
 var memberFacts = map[string]program.Fact{
-	"same-settings": sameSettings,
+	"stop-refusal":  stopRefusal,
+	"same-settings": setup.SameSettings,
 	"in-cluster":    identityFact(datadir.Identity.InCluster),
 	"restoring":     identityFact(func(id datadir.Identity) bool { return id.Restoring }),
 	"fresh":         identityFact(func(id datadir.Identity) bool { return id.Fresh }),
@@ -36,13 +39,13 @@ var memberFacts = map[string]program.Fact{
 	"own-cluster":   reportFact(func(r *cluster.Report) any { return change.WhyApart(r) }),
 }
 
-// sameSettings reports whether limpet config set would change nothing with these flags.
-func sameSettings(c *cli.Context, file string, flags []string) (any, error) {
-	changes, err := program.OutputOf(c.App, append([]string{"config", "set", "--dry-run", "--file", file}, flags...))
-	var none strings.Builder
-	untouched, _ := serverflags.ReadDocument(file, nil) // an empty document is valid
-	_ = untouched.PrintChanges(&none, "")
-	return changes == none.String(), err
+// stopRefusal returns why the member or witness, as role says, must not stop now. It is empty if it may stop.
+func stopRefusal(c *cli.Context, role string, flags []string) (any, error) {
+	if role == "witness" {
+		return witnesscli.StopRefusal(c, role, flags)
+	}
+	flags = append([]string{"--ignore-k3s"}, flags...) // the callers restart only limpet, which k3s survives
+	return canstop.Refusal(program.WithFlags(c, memberCanStopCommand(), flags, memberVerdict))
 }
 
 // k3sHasData reports whether the k3s on this machine has a datastore other than limpet.

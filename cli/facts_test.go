@@ -1,21 +1,23 @@
 package cli
 
 import (
-	"io"
 	"os"
 	"regexp"
 	"strings"
 	"testing"
 
+	"limpet/cli/cmdline"
 	"limpet/cli/internal/program"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 
 func askFact(args ...string) (string, error) {
-	app := newApp("v1", io.Discard)
+	var out strings.Builder
+	app := newApp("v1", &out)
 	program.AddFacts(app, memberFacts)
-	return program.OutputOf(app, append([]string{"facts"}, args...))
+	err := cmdline.Execute(app, append([]string{"limpet", "facts"}, args...))
+	return out.String(), err
 }
 
 func TestFacts(t *testing.T) {

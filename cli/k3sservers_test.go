@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"limpet/cli/internal/canstop"
+	"limpet/cli/internal/change"
 	"limpet/cluster"
 	"limpet/internal/member/kubeservers"
 )
@@ -33,7 +34,7 @@ func TestCanStopKeepsTheLastAPIServer(t *testing.T) {
 		if c.servers > 0 {
 			r.K3s = &kubeservers.Count{Running: len(c.running), Servers: c.servers, Addresses: c.running}
 		}
-		votes := memberVotes(r)
+		votes := change.MemberVotes(r)
 		votes.HasLastAPIServer = hasLastAPIServer(r)
 		if got := votes.Verdict(); got.CanStop != c.want {
 			t.Errorf("%s: got %+v, want %v", name, got, c.want)

@@ -35,7 +35,7 @@ func main() {
 		},
 	}
 	program.Complete(app, "")
-	program.AddFacts(app, nil)
+	program.AddFacts(app, map[string]program.Fact{"stop-refusal": witnesscli.StopRefusal})
 	witnesscli.AddAfterInstall(app)
 	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))
 }

@@ -2,7 +2,7 @@
 package canstop
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -24,9 +24,6 @@ const retryTime = 4 * time.Second
 const Description = "The command fails if stopping this member would lose the quorum because another voter is down\n" +
 	"or cannot write. install.sh and the packages run the command before a restart."
 
-// ObstacleText begins the reason of a refusal for Votes.Obstacle.
-const ObstacleText = "it might not reconnect after a restart: "
-
 // Votes describes the voting members of a cluster, as one of them sees it.
 type Votes struct {
 	Total    int      // with its own; 0: it has no vote, or does not run
@@ -47,6 +44,8 @@ type Verdict struct {
 	Reason  string `json:"reason"`
 	// Untested has the remaining voters of which it is unknown whether they can write.
 	Untested []string `json:"untested,omitempty"`
+	// HasObstacle means that the reason is Votes.Obstacle.
+	HasObstacle bool `json:"-"`
 }
 
 // Verdict refuses only if waiting helps. A cluster of one or two stops at each restart, whenever that is.
@@ -55,7 +54,8 @@ func (v Votes) Verdict() Verdict {
 	goesOn := working-len(v.Failed) > needed
 	switch {
 	case v.Obstacle != "":
-		return Verdict{Reason: ObstacleText + printer.Printable(v.Obstacle)}
+		reason := "it might not reconnect after a restart: " + printer.Printable(v.Obstacle)
+		return Verdict{Reason: reason, HasObstacle: true}
 	case v.Total == 0:
 		return Verdict{CanStop: true, Reason: "it does not vote now"}
 	case goesOn && v.HasLastAPIServer:
@@ -66,7 +66,8 @@ func (v Votes) Verdict() Verdict {
 			"If you only restart limpet, add --ignore-k3s"}
 	case goesOn && len(v.Untested) > 0:
 		names := printer.Printable(strings.Join(v.Untested, " and "))
-		return Verdict{true, "enough voters answer, but it is unknown whether " + names + " can write", v.Untested}
+		reason := "enough voters answer, but it is unknown whether " + names + " can write"
+		return Verdict{CanStop: true, Reason: reason, Untested: v.Untested}
 	case goesOn:
 		return Verdict{CanStop: true, Reason: "the cluster stays available without it"}
 	case working < needed: // a failed test does not prove that: the cluster may only be slow
@@ -81,33 +82,54 @@ func (v Votes) Verdict() Verdict {
 	return Verdict{Reason: reason}
 }
 
-// Report returns an error if the cluster would stop. A process that does not answer may be stopped: a restart
-// is the usual remedy for it.
-func Report[S any](c *cli.Context, fetchState func(context.Context) (S, error), count func(S) Votes) error {
-	var verdict Verdict
+// Decide counts the votes. A process that does not answer may be stopped: a restart is the usual remedy for it.
+func Decide[S any](fetchState func() (S, error), count func(S) Votes) (verdict Verdict, _ error) {
 	began := time.Now()
 	for attempt := 0; time.Since(began) < retryTime && !verdict.CanStop; attempt++ {
 		if attempt > 0 {
 			time.Sleep(time.Second)
 		}
-		state, err := fetchState(c.Context)
+		state, err := fetchState()
 		switch {
 		case errors.Is(err, os.ErrPermission):
-			return err
+			return verdict, err
 		case err != nil:
 			verdict = Verdict{CanStop: true, Reason: err.Error()}
 		default:
 			verdict = count(state).Verdict()
 		}
 	}
-	var err error
-	if c.String("output") == "json" {
-		err = printer.JSON(c.App.Writer, verdict)
-	} else if verdict.CanStop {
-		_, err = fmt.Fprintf(c.App.Writer, "it can stop: %s\n", verdict.Reason)
+	return verdict, nil
+}
+
+// Err returns the reason as an error, or nil if the process can stop.
+func (v Verdict) Err() error {
+	if v.CanStop {
+		return nil
 	}
-	if !verdict.CanStop {
-		return errors.New(verdict.Reason)
+	return errors.New(v.Reason)
+}
+
+// Action returns the action of a command that prints a verdict.
+func Action(decide func(*cli.Context) (Verdict, error)) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		verdict, err := decide(c)
+		switch {
+		case err != nil:
+			return err
+		case c.String("output") == "json":
+			err = printer.JSON(c.App.Writer, verdict)
+		case verdict.CanStop:
+			_, err = fmt.Fprintf(c.App.Writer, "it can stop: %s\n", verdict.Reason)
+		}
+		return cmp.Or(verdict.Err(), err)
 	}
-	return err
+}
+
+// Refusal returns the value of the fact stop-refusal: why the process must not stop now, or "".
+func Refusal(verdict Verdict, err error) (any, error) {
+	if err := cmp.Or(err, verdict.Err()); err != nil {
+		return err.Error(), nil
+	}
+	return "", nil
 }

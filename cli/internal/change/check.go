@@ -177,7 +177,10 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 	}
 	given, _ := settings.GivenToken(&source, quiet)
 	stored, err := datadir.ReadTokens(dir)
-	isNew := given != nil && (err != nil || stored.Given(*given, quiet) != stored)
+	isNew := given != nil
+	if isNew && err == nil {
+		isNew = stored.Given(*given, quiet) != stored
+	}
 	if isNew && c.next.ClientTLS.Cert == "" && k3s.Installed().LosesAccess(dir, *given) {
 		c.warn("the k3s certificates do not fit this token, so k3s loses access when limpet restarts. " +
 			"Then renew them, with: sudo limpet k3s setup")
@@ -206,9 +209,9 @@ func (c *Change) checkStop(ctx context.Context, o Options) error {
 	if !o.Restart || o.Force || o.ByInstaller || !c.Service.IsRunning(ctx) {
 		return nil
 	}
-	refusal, err := Output(ctx, "/proc/self/exe", "facts", "stop-refusal", "member", "--data-dir", c.oldPaths.Data)
-	if err == nil && refusal != "" && !c.mayRemove(refusal) {
-		return fmt.Errorf("%s cannot restart now: %s. Fix that first, or add --force", c.Service.Name, refusal)
+	verdict, err := CanStop(ctx, c.oldPaths.Data, MemberVotes)
+	if err == nil && !verdict.CanStop && !c.mayRemove(verdict) {
+		return fmt.Errorf("%s cannot restart now: %s. Fix that first, or add --force", c.Service.Name, verdict.Reason)
 	}
 	return err
 }
@@ -216,6 +219,6 @@ func (c *Change) checkStop(ctx context.Context, o Options) error {
 var certificateKey = regexp.MustCompile(`(cert-file|trusted-ca-file|auto-tls)$`)
 
 // mayRemove reports whether a refusal to stop is about a certificate, and the change sets one.
-func (c *Change) mayRemove(refusal string) bool {
-	return strings.HasPrefix(refusal, canstop.ObstacleText) && slices.ContainsFunc(c.named, certificateKey.MatchString)
+func (c *Change) mayRemove(refusal canstop.Verdict) bool {
+	return refusal.HasObstacle && slices.ContainsFunc(c.named, certificateKey.MatchString)
 }

@@ -254,9 +254,11 @@ func printImport(w io.Writer, r importReport, output string) error {
 		return err
 	}
 	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
-	_, err := fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with %s\n",
-		r.DataDir, r.ClusterID, r.MemberRevision, shell.Line("limpet", "server", "--data-dir", r.DataDir))
-	_, _ = fmt.Fprintln(w, "Do not import on other members: they join this one with empty data directories.")
+	if os.Getenv("INSTALL_LIMPET_STARTS") == "" { // otherwise limpet k3s setup starts the member
+		_, _ = fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with %s\n",
+			r.DataDir, r.ClusterID, r.MemberRevision, shell.Line("limpet", "server", "--data-dir", r.DataDir))
+	}
+	_, err := fmt.Fprintln(w, "Do not import on other members: they join this one with empty data directories.")
 	printRevisionNotes(w, r.RevisionNotes, r.RevisionWarnings)
 	if err == nil && r.MemberRevision > r.Revision {
 		_, err = io.WriteString(w, restartClientsText)

@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"slices"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
@@ -121,7 +123,7 @@ func (b *board) hasNodePassword(ctx context.Context, node string) bool {
 // forgetNodePassword lets k3s accept another machine under the name of a Node, which keeps its labels and taints. It
 // needs no API server. k3s creates the Secret anew.
 func (b *board) forgetNodePassword(ctx context.Context, node string) error {
-	_, err := output(ctx, thisProgram, "etcdctl", "del", b.passwordKey(node))
+	_, err := askMember(ctx, callTimeout, clientv3.OpDelete(b.passwordKey(node)))
 	return err
 }
 

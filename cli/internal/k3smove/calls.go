@@ -1,9 +1,9 @@
 package k3smove
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,7 +16,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
+	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/internal/platform"
 	"limpet/safefile"
@@ -24,8 +28,11 @@ import (
 
 const thisProgram = "/proc/self/exe"
 
-// callTimeout limits one question to the member or to the API server.
-const callTimeout = 30 * time.Second
+const (
+	callTimeout = 30 * time.Second // for kubectl, and for a write to the member
+	readTimeout = 5 * time.Second  // for a read from the member
+	etcdTimeout = 3 * time.Second  // for a call of the embedded etcd
+)
 
 // command returns a command that ends with this process. It gets no variables that could name another member.
 func command(ctx context.Context, program string, args ...string) *exec.Cmd {
@@ -52,35 +59,79 @@ func output(ctx context.Context, program string, args ...string) (string, error)
 	return strings.TrimSpace(string(out)), err
 }
 
-// limpet runs another command of this program, which prints its own progress and errors.
-func (b *board) limpet(ctx context.Context, out io.Writer, args ...string) error {
+// runLimpet runs a command of this program that copies all data, and prints its own progress and errors. If that runs
+// out of memory, this process can still roll back.
+func runLimpet(ctx context.Context, out io.Writer, args ...string) error {
 	cmd := command(ctx, thisProgram, args...)
-	cmd.Stdout, cmd.Stderr = out, os.Stderr
+	cmd.Env = append(cmd.Env, "INSTALL_LIMPET_STARTS=true") // so it does not say how to start the member
+	var result bytes.Buffer                                 // out may be a terminal that has closed
+	cmd.Stdout, cmd.Stderr = &result, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("limpet %s failed: %w", args[0], err)
 	}
+	_, _ = result.WriteTo(out)
 	return nil
 }
 
-// firstKey asks the member, with its present settings, for one key with a prefix that was written at minRev or later.
+// dial returns a client that uses neither the user's variables nor a proxy. The caller must close it.
+func dial(url string, credentials func() (connect.Credentials, error)) (*clientv3.Client, error) {
+	if err := (&connect.Client{Timeout: readTimeout, Remedy: "start its service"}).CheckListening(url); err != nil {
+		return nil, err
+	}
+	direct := []grpc.DialOption{grpc.WithNoProxy()}
+	cfg := clientv3.Config{Endpoints: []string{url}, Logger: zap.NewNop(), DialOptions: direct}
+	cfg.DialKeepAliveTime, cfg.DialKeepAliveTimeout = 2*readTimeout, 2*readTimeout
+	if connect.UsesTLS(url) {
+		files, err := credentials()
+		if err == nil {
+			cfg.TLS, err = files.TLSConfig(false)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return clientv3.New(cfg)
+}
+
+// askMember sends a request to the member, with its present settings.
+func askMember(ctx context.Context, timeout time.Duration, op clientv3.Op) (resp clientv3.OpResponse, _ error) {
+	m, err := connect.FindInstalledMember()
+	if m == nil {
+		return resp, cmp.Or(err, errors.New("limpet is not installed"))
+	}
+	client, err := dial(m.Endpoint, m.Credentials)
+	if err != nil {
+		return resp, err
+	}
+	defer func() { _ = client.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return client.Do(ctx, op)
+}
+
+func get(ctx context.Context, prefix string, keysOnly bool, options ...clientv3.OpOption) (*pb.RangeResponse, error) {
+	if keysOnly {
+		options = append(options, clientv3.WithKeysOnly())
+	}
+	resp, err := askMember(ctx, readTimeout, clientv3.OpGet(prefix, append(options, clientv3.WithPrefix())...))
+	return (*pb.RangeResponse)(resp.Get()), err
+}
+
+// firstKey asks the member for one key with a prefix that was written at minRev or later.
 func (b *board) firstKey(ctx context.Context, prefix string, minRev int64) (*pb.RangeResponse, error) {
-	return get(ctx, prefix, "--limit=1", fmt.Sprint("--min-mod-rev=", minRev), fmt.Sprint("--keys-only=", minRev > 0))
+	return get(ctx, prefix, minRev > 0, clientv3.WithLimit(1), clientv3.WithMinModRev(minRev))
 }
 
 // listKeys is the k3s.Lister of the member.
 func listKeys(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error) {
-	found, err := get(ctx, prefix, fmt.Sprint("--keys-only=", keysOnly))
+	found, err := get(ctx, prefix, keysOnly)
 	return found.GetKvs(), err
 }
 
-func get(ctx context.Context, prefix string, flags ...string) (*pb.RangeResponse, error) {
-	args := append([]string{"etcdctl", "get", prefix, "--prefix", "--write-out=json"}, flags...)
-	text, err := output(ctx, thisProgram, args...)
-	if err != nil {
-		return nil, err
-	}
-	found := new(pb.RangeResponse)
-	return found, json.Unmarshal([]byte(text), found)
+// checkCanStop returns an error if a restart of the member would stop its cluster.
+func (b *board) checkCanStop(ctx context.Context) error {
+	verdict, err := change.CanStop(ctx, b.member.Config.DataDir, change.MemberVotes)
+	return cmp.Or(err, verdict.Err())
 }
 
 // kubectl uses the file that k3s makes for itself, since the place of the user's file is a setting.

@@ -3,16 +3,18 @@ package k3smove
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/internal/shell"
@@ -40,40 +42,68 @@ var memberSuffix = regexp.MustCompile(`-[0-9a-f]{8}$`)
 // etcdMember is another member of the embedded etcd, which answers.
 type etcdMember struct {
 	name, url string
-	status    *pb.StatusResponse
+	status    *clientv3.StatusResponse
 }
 
-func (b *board) etcdFlags(url string) []string {
-	tls := b.store.ServerFile("tls/etcd")
-	return []string{
-		"--endpoints", url, "--cacert", tls + "/server-ca.crt",
-		"--cert", tls + "/client.crt", "--key", tls + "/client.key",
-	}
+func (b *board) etcdCredentials() (connect.Credentials, error) {
+	ca, caErr := os.ReadFile(b.store.ServerFile("tls/etcd/server-ca.crt"))
+	cert, certErr := os.ReadFile(b.store.ServerFile("tls/etcd/client.crt"))
+	key, keyErr := os.ReadFile(b.store.ServerFile("tls/etcd/client.key"))
+	return connect.Credentials{CA: ca, Cert: cert, Key: key}, cmp.Or(caErr, certErr, keyErr)
 }
 
-// askEtcd decodes the answer into result, unless that is nil.
-func (b *board) askEtcd(ctx context.Context, url string, result any, args ...string) error {
-	args = slices.Concat([]string{"etcdctl", "--write-out=json", "--command-timeout=3s"}, b.etcdFlags(url), args)
-	text, err := output(ctx, thisProgram, args...)
-	if err != nil || result == nil {
+// askEtcd calls a member of the embedded etcd. The context for call ends after etcdTimeout.
+func (b *board) askEtcd(ctx context.Context, url string, call func(context.Context, *clientv3.Client) error) error {
+	client, err := dial(url, b.etcdCredentials)
+	if err != nil {
 		return err
 	}
-	return json.Unmarshal([]byte(text), result)
+	defer func() { _ = client.Close() }()
+	ctx, cancel := context.WithTimeout(ctx, etcdTimeout)
+	defer cancel()
+	return call(ctx, client)
+}
+
+// readWithQuorum is a call that succeeds only if the member has a quorum, and has caught up.
+func readWithQuorum(ctx context.Context, client *clientv3.Client) error {
+	_, err := client.Get(ctx, "health")
+	return err
 }
 
 // etcdStatus returns nil if the member does not answer.
-func (b *board) etcdStatus(ctx context.Context, url string) *pb.StatusResponse {
-	var answers []struct{ Status *pb.StatusResponse }
-	if b.askEtcd(ctx, url, &answers, "endpoint", "status") != nil || len(answers) == 0 {
-		return nil
-	}
-	return answers[0].Status
+func (b *board) etcdStatus(ctx context.Context, url string) (status *clientv3.StatusResponse) {
+	_ = b.askEtcd(ctx, url, func(ctx context.Context, client *clientv3.Client) (err error) {
+		status, err = client.Status(ctx, url)
+		return err
+	})
+	return status
+}
+
+// saveEtcd writes a snapshot of a member to a file. The import checks its hash.
+func (b *board) saveEtcd(ctx context.Context, url, file string) error {
+	return b.askEtcd(ctx, url, func(_ context.Context, client *clientv3.Client) error { // it may take long
+		resp, err := client.SnapshotWithVersion(ctx)
+		if err != nil {
+			return err
+		}
+		defer func() { _ = resp.Snapshot.Close() }()
+		out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(out, resp.Snapshot)
+		return errors.Join(err, out.Close())
+	})
 }
 
 // findOtherEtcds returns an error if the other members could go on without this one.
 func (b *board) findOtherEtcds(ctx context.Context) error {
-	var list pb.MemberListResponse
-	if err := b.askEtcd(ctx, localEtcd, &list, "member", "list"); err != nil {
+	var list *clientv3.MemberListResponse
+	err := b.askEtcd(ctx, localEtcd, func(ctx context.Context, client *clientv3.Client) (err error) {
+		list, err = client.MemberList(ctx)
+		return err
+	})
+	if err != nil {
 		return fmt.Errorf("%w: %w; start k3s here and on a majority of the servers", errEtcdSilent, err)
 	}
 	b.otherEtcds = nil
@@ -103,15 +133,18 @@ func (b *board) findOtherEtcds(ctx context.Context) error {
 // handOverEtcd is step 2.
 func (b *board) handOverEtcd(ctx context.Context) error {
 	if own := b.etcdStatus(ctx, localEtcd); own != nil && own.Leader == own.Header.MemberId {
-		id := fmt.Sprintf("%x", b.otherEtcds[0].status.Header.MemberId)
-		if err := b.askEtcd(ctx, localEtcd, nil, "move-leader", id); err != nil {
+		err := b.askEtcd(ctx, localEtcd, func(ctx context.Context, client *clientv3.Client) error {
+			_, err := client.MoveLeader(ctx, b.otherEtcds[0].status.Header.MemberId)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
 	if err := b.findOtherEtcds(ctx); err != nil { // the user may have read the plan for a long time
 		return err
 	}
-	return b.askEtcd(ctx, localEtcd, nil, "get", "health")
+	return b.askEtcd(ctx, localEtcd, readWithQuorum)
 }
 
 // etcdFile returns the file to import in step 3. It may write the file temp. The local database comes first, since the
@@ -124,8 +157,7 @@ func (b *board) etcdFile(ctx context.Context, temp string) (string, error) {
 	for _, m := range b.otherEtcds {
 		now, led := b.etcdStatus(ctx, m.url), m.status.Leader == m.status.Header.MemberId
 		if led && now != nil && now.RaftTerm == m.status.RaftTerm && now.RaftAppliedIndex == now.RaftIndex {
-			save := append([]string{"etcdctl", "snapshot", "save", temp}, b.etcdFlags(m.url)...)
-			if command(ctx, thisProgram, save...).Run() != nil {
+			if b.saveEtcd(ctx, m.url, temp) != nil {
 				return "", fmt.Errorf("%s did not send its last writes; try again when k3s is idle", m.name)
 			}
 			return temp, nil
@@ -136,7 +168,7 @@ func (b *board) etcdFile(ctx context.Context, temp string) (string, error) {
 
 // checkEtcdStands notices a member that has been started meanwhile, or that only this machine cannot reach.
 func (b *board) checkEtcdStands(ctx context.Context) error {
-	if len(b.otherEtcds) > 0 && b.askEtcd(ctx, b.otherEtcds[0].url, nil, "get", "health") == nil {
+	if len(b.otherEtcds) > 0 && b.askEtcd(ctx, b.otherEtcds[0].url, readWithQuorum) == nil {
 		return errors.New("the other servers still have a quorum, so the copy may be outdated")
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -174,7 +173,7 @@ func (b *board) checkTask(ctx context.Context, t *task) error {
 	case isEmpty:
 		return errors.New("limpet has no Kubernetes objects, so k3s would start empty; omit --no-import")
 	case (len(t.settings) > 0 || b.isResumed()) && !b.isWaiting():
-		return b.limpet(ctx, io.Discard, "member", "can-stop", "--ignore-k3s")
+		return b.checkCanStop(ctx)
 	}
 	return nil
 }

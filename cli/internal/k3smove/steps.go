@@ -6,14 +6,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/safefile"
@@ -56,14 +55,10 @@ func (b *board) importData(ctx context.Context, settings map[string]string) erro
 		"import", source[0], "--data-dir", cfg.DataDir, "--wal-dir", cfg.WALDir, "--token-file", cfg.TokenFile,
 		"--name", cfg.Name, "--replaces", b.before.Backup,
 	}
-	var summary strings.Builder
-	err := b.limpet(ctx, &summary, append(args, source[1:]...)...)
-	for line := range strings.Lines(summary.String()) {
-		if !strings.Contains(line, "limpet server") { // the next step starts it
-			_, _ = io.WriteString(b.out, line)
-		}
+	if err := runLimpet(ctx, b.out, append(args, source[1:]...)...); err != nil {
+		return err
 	}
-	return cmp.Or(err, b.checkEtcdStands(ctx))
+	return b.checkEtcdStands(ctx)
 }
 
 // stopMember also keeps the member from starting at boot, when it could take the ports of k3s's etcd.
@@ -157,12 +152,7 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 	if err != nil {
 		return err
 	}
-	args := []string{"k3s-config", "--force", fmt.Sprint("--single-server=", single), "--out", k3s.OwnFile()}
-	if from.Kind == k3s.OwnEtcd {
-		_, err = output(ctx, thisProgram, args...) // without its warning of the folder, which is renamed next
-	} else {
-		err = b.limpet(ctx, b.out, args...)
-	}
+	err = setup.WriteK3sSettings(b.c, b.c.App.ErrWriter, single)
 	if err == nil {
 		err = syncDisk(k3s.OwnFile()) // with its new folders
 	}
@@ -170,10 +160,13 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 		state := b.store.ServerFile("db/state.db")
 		err = moveSQLite(state, state+movedSuffix)
 	}
-	if err != nil || from.Kind != k3s.OwnEtcd {
-		return err
+	if err == nil && from.Kind == k3s.OwnEtcd {
+		err = errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
 	}
-	return errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
+	if err == nil {
+		setup.WarnOfMemberSettings(b.c, b.file)
+	}
+	return err
 }
 
 func (b *board) hasOldSQLite() bool {

@@ -185,7 +185,7 @@ func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 	}
 	p.Found = "No data is lost. If limpet did not require client certificates before, every local user can " +
 		"read all Secrets again."
-	return p, b.limpet(ctx, io.Discard, "member", "can-stop", "--ignore-k3s")
+	return p, b.checkCanStop(ctx)
 }
 
 // wayBack returns the steps that lead to b.before, and leave an earlier record. Each can be repeated.

@@ -2,6 +2,7 @@ package program
 
 import (
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -20,9 +21,8 @@ type Fact func(c *cli.Context, subject string, flags []string) (any, error)
 // install.sh also installs this release, so a fact keeps its name and its meaning.
 func AddFacts(app *cli.App, more map[string]Fact) {
 	facts := map[string]Fact{
-		"version":      func(*cli.Context, string, []string) (any, error) { return app.Version, nil },
-		"stop-refusal": stopRefusal,
-		"memory":       func(_ *cli.Context, dir string, _ []string) (any, error) { return disks.Of(dir).Memory, nil },
+		"version": func(*cli.Context, string, []string) (any, error) { return app.Version, nil },
+		"memory":  func(_ *cli.Context, dir string, _ []string) (any, error) { return disks.Of(dir).Memory, nil },
 
 		// install.sh hands a program with another number over to the script of that program's release.
 		"installer":       func(*cli.Context, string, []string) (any, error) { return 1, nil },
@@ -45,22 +45,17 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 	})
 }
 
-// stopRefusal returns why the member or witness, as role says, must not stop now. It is empty if it may stop.
-func stopRefusal(c *cli.Context, role string, flags []string) (any, error) {
-	if role == "member" { // the callers restart only limpet, which k3s survives
-		flags = append([]string{"--ignore-k3s"}, flags...)
+// WithFlags parses flags as command would, and calls do instead of the command's action. It discards what do prints to
+// the standard output.
+func WithFlags[T any](
+	c *cli.Context, command *cli.Command, flags []string, do func(*cli.Context) (T, error),
+) (result T, err error) {
+	command.Action = func(c *cli.Context) (err error) {
+		result, err = do(c)
+		return err
 	}
-	if _, err := OutputOf(c.App, append([]string{role, "can-stop"}, flags...)); err != nil {
-		return err.Error(), nil
-	}
-	return "", nil
-}
-
-// OutputOf runs another command of app, and returns what it would print.
-func OutputOf(app *cli.App, args []string) (string, error) {
-	var out strings.Builder
-	quiet := *app
-	quiet.Writer = &out
-	err := cmdline.Execute(&quiet, append([]string{app.Name}, args...))
-	return out.String(), err
+	app := &cli.App{Commands: []*cli.Command{command}, Writer: io.Discard, ErrWriter: c.App.ErrWriter}
+	Complete(app, "")
+	err = cmdline.Execute(app, append([]string{app.Name, command.Name}, flags...))
+	return result, err
 }

@@ -23,8 +23,7 @@ import (
 
 // ConfigCommand returns limpet config.
 func ConfigCommand() *cli.Command {
-	// etcd once had a --force, which limpet server ignores.
-	all := slices.DeleteFunc(serverflags.Settings(), func(s serverflags.Setting) bool { return s.Name == "force" })
+	all := configSettings()
 	flags := cmdline.WithCachedNames([]cli.Flag{
 		configFileFlag(),
 		&cli.StringSliceFlag{Name: "unset", Usage: "reset this key to its default"},
@@ -68,6 +67,23 @@ func ConfigCommand() *cli.Command {
 			Action:      getConfig,
 		}, showCommand()},
 	}
+}
+
+// configSettings omits etcd's old --force, which limpet server ignores.
+func configSettings() []serverflags.Setting {
+	return slices.DeleteFunc(serverflags.Settings(), func(s serverflags.Setting) bool { return s.Name == "force" })
+}
+
+// SameSettings is the fact that limpet config set would not change a file with these flags.
+func SameSettings(c *cli.Context, file string, flags []string) (any, error) {
+	flags = append([]string{"--dry-run", "--file", file}, flags...)
+	return program.WithFlags(c, ConfigCommand().Command("set"), flags, func(c *cli.Context) (bool, error) {
+		ch, err := change.Begin(file, c.App.Writer, c.App.ErrWriter)
+		if err == nil {
+			err = changeConfig(c, ch, file, configSettings())
+		}
+		return err == nil && len(ch.Changes) == 0, err
+	})
 }
 
 func configFileFlag() cli.Flag {
@@ -151,6 +167,10 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	if err != nil {
 		return err
 	}
+	return changeConfig(c, ch, file, all)
+}
+
+func changeConfig(c *cli.Context, ch *change.Change, file string, all []serverflags.Setting) (err error) {
 	if name := c.String("token-owner"); name != "" {
 		if ch.Owner, err = change.LookUpOwner(name); err != nil {
 			return err

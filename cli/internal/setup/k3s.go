@@ -1,8 +1,10 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,7 +17,11 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
+	"limpet/server"
+	"limpet/trust"
 )
+
+const k3sCertsFolder = "/etc/rancher/k3s"
 
 // K3sCommand returns limpet k3s-config.
 func K3sCommand() *cli.Command {
@@ -40,7 +46,7 @@ func K3sCommand() *cli.Command {
 			&cli.StringFlag{Name: "endpoint", Usage: "comma-separated client URLs: " +
 				"http, https, unix or unixs", Value: "http://127.0.0.1:2379"},
 			connect.DataDirFlag(),
-			&cli.StringFlag{Name: "certs", Usage: "directory for the certificate files", Value: "/etc/rancher/k3s"},
+			&cli.StringFlag{Name: "certs", Usage: "directory for the certificate files", Value: k3sCertsFolder},
 			&cli.StringFlag{Name: "cn", Usage: "common name of the certificate; if authentication is enabled, this is the user", Value: "k3s"},
 			&cli.StringFlag{Name: "datastore-cafile", Usage: "file with the CA certificates that verify the members"},
 			&cli.StringFlag{Name: "datastore-certfile", Usage: "client certificate for k3s"},
@@ -60,13 +66,39 @@ func K3sCommand() *cli.Command {
 			if err := checkK3sVersion(c.Context, snippet.Endpoint); err != nil {
 				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
 			}
-			if err := writeK3sConfig(c, snippet); err != nil {
+			if err := writeK3sConfig(c, snippet, c.String("out"), c.Bool("single-server")); err != nil {
 				return err
 			}
 			warnOfK3sSettings(c, snippet)
 			return nil
 		},
 	}
+}
+
+// WriteK3sSettings makes the local k3s use the installed member, as limpet k3s-config --force does. The caller must
+// have checked that the member has the k3s data. The names of new certificates are printed to details.
+func WriteK3sSettings(c *cli.Context, details io.Writer, single bool) error {
+	m, err := connect.FindInstalledMember()
+	if m == nil {
+		return cmp.Or(err, errors.New("limpet is not installed"))
+	}
+	s := &k3sDatastore{Endpoint: m.Endpoint}
+	if err := checkK3sVersion(c.Context, s.Endpoint); err != nil {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
+	}
+	if connect.UsesTLS(s.Endpoint) {
+		token, err := server.StoredAuthority(m.Config.DataDir)
+		if err != nil {
+			return err
+		}
+		if err := s.issueCertificates(details, token, k3sCertsFolder, "k3s", true); err != nil {
+			return err
+		}
+	}
+	if err := makeK3sFolder(k3s.OwnFile()); err != nil {
+		return err
+	}
+	return writeK3sConfig(c, s, k3s.OwnFile(), single)
 }
 
 // checkK3sKeepsData refuses settings that would lead the k3s on this machine from its data to an empty store. It only
@@ -92,12 +124,12 @@ func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
 
 // writeK3sConfig prints or writes the settings. If they are for the k3s on this machine, it also makes the environment
 // of k3s agree with --single-server.
-func writeK3sConfig(c *cli.Context, snippet *k3sDatastore) error {
+func writeK3sConfig(c *cli.Context, snippet *k3sDatastore, out string, single bool) error {
 	text, err := yaml.Marshal(snippet)
 	if err != nil {
 		return err
 	}
-	single, out, before := c.Bool("single-server"), c.String("out"), k3s.Installed()
+	before := k3s.Installed()
 	if single {
 		warnings, err := snippet.settings().CheckSingleServer(c.Context)
 		if err != nil {
@@ -176,7 +208,11 @@ func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
 	case named != "" || !secure:
 		return s, nil
 	}
-	return s, s.issueCertificates(c)
+	token, err := storedAuthority(c)
+	if err != nil {
+		return nil, err
+	}
+	return s, s.issueCertificates(c.App.ErrWriter, token, c.String("certs"), c.String("cn"), c.Bool("force"))
 }
 
 // makeK3sFolder creates the folder of a file in config.yaml.d, which neither k3s nor its installer creates.
@@ -208,12 +244,8 @@ func checkScheme(endpoints []string) (secure bool, err error) {
 }
 
 // issueCertificates writes a client's certificate and that of the authority for k3s.
-func (s *k3sDatastore) issueCertificates(c *cli.Context) error {
-	token, err := storedAuthority(c)
-	if err != nil {
-		return err
-	}
-	folder, err := filepath.Abs(c.String("certs"))
+func (s *k3sDatastore) issueCertificates(w io.Writer, token trust.Token, folder, name string, force bool) error {
+	folder, err := filepath.Abs(folder)
 	if err != nil {
 		return err
 	}
@@ -222,24 +254,24 @@ func (s *k3sDatastore) issueCertificates(c *cli.Context) error {
 	}
 	prefix := filepath.Join(folder, "limpet-client")
 	s.CA, s.Cert, s.Key = filepath.Join(folder, "limpet-ca.crt"), prefix+".crt", prefix+".key"
-	if err := CheckWritable(s.CA, c.Bool("force")); err != nil {
+	if err := CheckWritable(s.CA, force); err != nil {
 		return err
 	}
 	ca, err := token.CAPEM()
 	if err != nil {
 		return err
 	}
-	cert, key, err := token.IssueClient(c.String("cn"), nil)
+	cert, key, err := token.IssueClient(name, nil)
 	if err != nil {
 		return err
 	}
-	if err := writeCertAndKey(prefix, cert, key, c.Bool("force")); err != nil {
+	if err := writeCertAndKey(prefix, cert, key, force); err != nil {
 		return err
 	}
 	if err := writePublicFile(s.CA, ca); err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to %s\n",
+	_, _ = fmt.Fprintf(w, "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to %s\n",
 		printer.Printable(folder))
 	return nil
 }

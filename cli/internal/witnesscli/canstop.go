@@ -2,12 +2,12 @@ package witnesscli
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/canstop"
+	"limpet/cli/internal/program"
 	"limpet/witness"
 )
 
@@ -44,11 +44,15 @@ func witnessCanStopCommand() *cli.Command {
 		Name: "can-stop", Usage: "check that the cluster stays available while the witness on this machine is stopped",
 		Description: canstop.Description,
 		Flags:       witnessStatusCommand().Flags,
-		Action: func(c *cli.Context) error {
-			fetch := func(context.Context) (*witness.Status, error) {
-				return testedStatus(c.String("address"))
-			}
-			return canstop.Report(c, fetch, witnessVotes)
-		},
+		Action:      canstop.Action(witnessVerdict),
 	}
+}
+
+func witnessVerdict(c *cli.Context) (canstop.Verdict, error) {
+	return canstop.Decide(func() (*witness.Status, error) { return testedStatus(c.String("address")) }, witnessVotes)
+}
+
+// StopRefusal is the fact stop-refusal for a witness.
+func StopRefusal(c *cli.Context, _ string, flags []string) (any, error) {
+	return canstop.Refusal(program.WithFlags(c, witnessCanStopCommand(), flags, witnessVerdict))
 }

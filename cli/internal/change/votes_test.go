@@ -1,4 +1,4 @@
-package cli
+package change
 
 import (
 	"strings"
@@ -59,7 +59,7 @@ func TestCanStop(t *testing.T) {
 			}
 			r.Members = append(r.Members, member)
 		}
-		if got := memberVotes(r).Verdict(); got.CanStop != want {
+		if got := MemberVotes(r).Verdict(); got.CanStop != want {
 			t.Errorf("%s: got %+v, want %v", members, got, want)
 		}
 	}
@@ -73,7 +73,7 @@ func TestCanStopWithCertificates(t *testing.T) {
 			for _, id := range []string{"a", "b", "c"} {
 				r.Members = append(r.Members, cluster.MemberReport{ID: id, Role: "voter", Answers: true})
 			}
-			if got := memberVotes(r).Verdict(); got.CanStop != want {
+			if got := MemberVotes(r).Verdict(); got.CanStop != want {
 				t.Errorf("%s on %s: got %+v, want %v", kind.ID, owner, got, want)
 			}
 		}
