@@ -157,12 +157,17 @@ type clusterStatus struct {
 	K3s       []string        `json:"k3s_problems,omitempty"` // of the k3s on this machine
 }
 
-func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, output string, k3sProblems ...string) error {
+func printStatus(w io.Writer, report *cluster.Report, rows []memberStatus, output string, ofK3s ...*k3s.Problem) error {
+	var findings finding.List
+	var k3sProblems []string
+	for _, p := range ofK3s {
+		findings = append(findings, p.Finding())
+		k3sProblems = append(k3sProblems, p.String())
+	}
 	if output == "json" {
 		return printer.JSON(w, clusterStatus{report, rows, k3sProblems})
 	}
 	var text strings.Builder
-	findings := k3s.AsFindings(k3sProblems)
 	if report != nil {
 		findings = slices.Concat(report.Findings, findings)
 		findings.Sort()

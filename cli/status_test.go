@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -127,7 +128,8 @@ func TestStatusHasVerdictProblemsAndEvents(t *testing.T) {
 		report.Events = append(report.Events, events.Event{Text: fmt.Sprint("event ", i)})
 	}
 	var out strings.Builder
-	membertest.Must(t, printStatus(&out, report, nil, "text", "k3s cannot use it; mend it"))
+	problem := &k3s.Problem{Cause: "k3s cannot use it", Remedy: "mend it"}
+	membertest.Must(t, printStatus(&out, report, nil, "text", problem))
 	text := out.String()
 	for _, want := range []string{
 		"The cluster works, but needs attention.\ncluster c", "event 2\n", "event 6\n",

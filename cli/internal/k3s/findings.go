@@ -3,7 +3,6 @@ package k3s
 import (
 	"cmp"
 	"context"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -12,20 +11,6 @@ import (
 	"limpet/internal/shell"
 )
 
-// AsFindings returns the results of Datastore.Problems as findings. They are warnings, since the cluster works.
-func AsFindings(problems []string) (list finding.List) {
-	for _, problem := range problems {
-		text, remedy, _ := strings.Cut(problem, "; ")
-		command := regexp.MustCompile(`limpet k3s-config --force[^,]*`).FindString(remedy)
-		if command != "" && strings.HasPrefix(remedy, "run ") && Installed().HasServer() {
-			command += " && " + Installed().command("restart")
-		}
-		kind := finding.K3sCutOff.Advise(finding.Sentence(remedy)).Run(command)
-		list = append(list, kind.New(finding.Sentence(text, "k3s")))
-	}
-	return list
-}
-
 // State is what the service manager says about the service k3s.
 type State struct {
 	Runs, StartsAtBoot bool
@@ -33,9 +18,12 @@ type State struct {
 }
 
 // Findings says whether the k3s on this machine works with the member. It also returns what it has read of the store.
-func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.List, Data) {
-	if problems := d.Problems(ctx, m); len(problems) > 0 {
-		return AsFindings(problems), Data{}
+func (d Datastore) Findings(ctx context.Context, m Member, s State) (list finding.List, _ Data) {
+	for _, p := range d.Problems(ctx, m) {
+		list = append(list, p.Finding())
+	}
+	if len(list) > 0 {
+		return list, Data{}
 	}
 	local := d.endpointsOf(m)
 	if len(local) == 0 || d.IsAgent() {
@@ -48,7 +36,7 @@ func (d Datastore) Findings(ctx context.Context, m Member, s State) (finding.Lis
 			return finding.List{finding.K3sBeginsEmpty.New(text)}, Data{}
 		}
 	}
-	list := finding.List{finding.K3sConnects.New("The k3s settings match this member.")}
+	list = finding.List{finding.K3sConnects.New("The k3s settings match this member.")}
 	// This is nil if k3s has no certificate. Problems has reported files that cannot be read.
 	files, _ := certs.Open(certs.Config{Files: certs.Files{Cert: d.Cert, Key: d.Key, TrustedCA: d.CA}})
 	files.VisitExpiries(func(e certs.Expiry) {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/finding"
 	"limpet/internal/shell"
 	"limpet/server"
 )
@@ -39,27 +40,41 @@ type Member struct {
 	ExpectsK3s bool
 }
 
-// Problems returns the reasons why k3s cannot use the member, each with its remedy. It returns nothing if k3s uses
-// another datastore, and about what it cannot find out.
-func (d Datastore) Problems(ctx context.Context, m Member) []string {
+// Problem is a reason why k3s cannot use the member.
+type Problem struct {
+	Cause, Remedy string
+	Command       string // it does what Remedy says; may be empty
+}
+
+func (p Problem) String() string { return p.Cause + "; " + p.Remedy }
+
+// Finding returns a warning, since the cluster works.
+func (p Problem) Finding() finding.Finding {
+	return finding.K3sCutOff.Advise(finding.Sentence(p.Remedy)).Run(p.Command).New(finding.Sentence(p.Cause, "k3s"))
+}
+
+func newProblem(cause, remedy string) *Problem { return &Problem{Cause: cause, Remedy: remedy} }
+
+// Problems returns nothing if k3s uses another datastore, and about what it cannot find out.
+func (d Datastore) Problems(ctx context.Context, m Member) (problems []*Problem) {
 	all, local := parseEndpoints(strings.Split(d.Endpoint, ",")), d.endpointsOf(m)
+	const unused = "k3s does not use limpet: "
 	switch {
 	case !d.ForLimpet && len(local) == 0:
 		return nil
 	case d.invalid != nil:
-		return []string{fmt.Sprintf("k3s cannot read its settings: %v; correct that file", d.invalid)}
+		return []*Problem{newProblem("k3s cannot read its settings: "+d.invalid.Error(), "correct that file")}
 	case len(all) == 0: // the value is not shown, since that of a database has a password
-		file := cmp.Or(d.file, OwnFile())
-		return []string{fmt.Sprintf("k3s does not use limpet: %s has no datastore-endpoint with a limpet URL; %s",
-			file, "correct or remove that setting, and restart k3s")}
+		cause := unused + cmp.Or(d.file, OwnFile()) + " has no datastore-endpoint with a limpet URL"
+		return []*Problem{newProblem(cause, "correct or remove that setting, and restart k3s")}
 	case d.ownEtcd() != "":
-		return []string{fmt.Sprintf("k3s does not use limpet: it starts its embedded etcd as long as %s exists; %s",
-			d.ownEtcd(), "see limpet help k3s-move")}
+		cause := unused + "it starts its embedded etcd as long as " + d.ownEtcd() + " exists"
+		return []*Problem{newProblem(cause, "see limpet help k3s-move")}
 	}
-	var problems []string
 	for _, e := range local {
-		if err := d.check(ctx, m, e); err != nil {
-			problems = append(problems, fmt.Sprintf("k3s cannot use %s: %v", e.Redacted(), err))
+		if p := d.check(ctx, m, e); p != nil {
+			p.Cause = "k3s cannot use " + e.Redacted() + ": " + p.Cause
+			problems = append(problems, p)
 		}
 	}
 	return problems
@@ -89,8 +104,8 @@ func (m Member) listeners() []endpoint {
 	return parseEndpoints(m.Config.ListenClientURLs)
 }
 
-// check returns the first reason why k3s cannot use an endpoint.
-func (d Datastore) check(ctx context.Context, m Member, e endpoint) error {
+// check returns the first reason why k3s cannot use an endpoint, or nil.
+func (d Datastore) check(ctx context.Context, m Member, e endpoint) *Problem {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	if m.leadsElsewhere(ctx, e) {
@@ -105,7 +120,8 @@ func (d Datastore) check(ctx context.Context, m Member, e endpoint) error {
 		err = m.checkSettings(ctx, e, client)
 	}
 	if err != nil {
-		return fmt.Errorf("%w; %s", err, d.remedy(m))
+		remedy, command := d.remedy(m)
+		return &Problem{err.Error(), remedy, command}
 	}
 	return m.checkAuth(ctx, e, client)
 }
@@ -128,22 +144,27 @@ func (m Member) leadsElsewhere(ctx context.Context, e endpoint) bool {
 }
 
 // remedy returns how to give k3s settings that work.
-func (d Datastore) remedy(m Member) string {
+func (d Datastore) remedy(m Member) (advice, command string) {
 	if m.Config != nil && m.Config.ClientTLS.Cert != "" {
-		return "give k3s an endpoint and files for the member's --cert-file (limpet k3s-config --help), and restart it"
+		return "give k3s an endpoint and files for the member's --cert-file (limpet k3s-config --help), " +
+			"and restart it", ""
 	}
 	if d.file == "" {
-		return "omit the endpoint and file flags, so that limpet k3s-config uses the member's settings"
+		return "omit the endpoint and file flags, so that limpet k3s-config uses the member's settings", ""
 	}
 	flags := "--force"
 	if d.SingleServer() {
 		flags += " --single-server"
 	}
-	advice := fmt.Sprintf("run limpet k3s-config %s --out %s, and restart k3s", flags, shell.Word(OwnFile()))
+	command = "limpet k3s-config " + flags + " --out " + shell.Word(OwnFile())
+	advice = "run " + command + ", and restart k3s"
 	if d.file != OwnFile() { // that file has other settings of k3s, which --out would replace
-		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice)
+		return fmt.Sprintf("remove the datastore settings from %s, %s", d.file, advice), command
 	}
-	return advice
+	if d.HasServer() {
+		command += " && " + d.command("restart")
+	}
+	return advice, command
 }
 
 // checkSettings returns an error if a member with m.Config would not accept a connection of k3s.
@@ -161,9 +182,9 @@ func (m Member) checkSettings(ctx context.Context, e endpoint, client *tls.Confi
 	return checkHandshake(ctx, m.Config, client)
 }
 
-// checkAuth connects as k3s does, and returns an error if authentication keeps k3s out. k3s has no setting for a
+// checkAuth connects as k3s does, and returns a problem if authentication keeps k3s out. k3s has no setting for a
 // password, so its certificate must name a user. That user needs the role root, since kube-apiserver compacts.
-func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) error {
+func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) *Problem {
 	conn, err := dial(e, client)
 	if err != nil {
 		return nil
@@ -173,14 +194,14 @@ func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) e
 	state, err := users.AuthStatus(ctx, &pb.AuthStatusRequest{})
 	switch {
 	case m.Running && isConnectionError(err):
-		return fmt.Errorf("the connection fails (%s); start limpet, or restart it if its settings have changed, %s",
-			rpctypes.ErrorDesc(err), "and compare them with the k3s settings")
+		return newProblem("the connection fails ("+rpctypes.ErrorDesc(err)+")",
+			"start limpet, or restart it if its settings have changed, and compare them with the k3s settings")
 	case err != nil, !state.Enabled && !m.EnablesAuth:
 		return nil
 	}
 	takesCertUsers := m.Config == nil || m.Config.ClientTLS.ClientAuth
 	if !e.usesTLS() || len(client.Certificates) == 0 || !takesCertUsers {
-		return errors.New("with authentication, k3s needs TLS, a certificate and a member with --client-cert-auth; " +
+		return newProblem("with authentication, k3s needs TLS, a certificate and a member with --client-cert-auth",
 			"follow limpet help security, or run limpet etcdctl --user root auth disable")
 	}
 	name := client.Certificates[0].Leaf.Subject.CommonName
@@ -188,12 +209,13 @@ func (m Member) checkAuth(ctx context.Context, e endpoint, client *tls.Config) e
 	user, err := users.UserGet(ctx, &pb.AuthUserGetRequest{Name: name})
 	switch {
 	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserNotFound):
-		return fmt.Errorf("with authentication, it needs the user %[1]s, which its certificate names; run limpet "+
-			"etcdctl user add %[1]s --no-password, and %[2]s", name, grant)
+		return newProblem("with authentication, it needs the user "+name+", which its certificate names",
+			"run limpet etcdctl user add "+name+" --no-password, and "+grant)
 	case errors.Is(rpctypes.Error(err), rpctypes.ErrUserEmpty):
-		return errors.New("with authentication, the member must run with --client-cert-auth; set that, and restart limpet")
+		return newProblem("with authentication, the member must run with --client-cert-auth",
+			"set that, and restart limpet")
 	case err == nil && !slices.Contains(user.Roles, "root"):
-		return fmt.Errorf("with authentication, its user %s needs the role root; run %s", name, grant)
+		return newProblem("with authentication, its user "+name+" needs the role root", "run "+grant)
 	}
 	return nil
 }

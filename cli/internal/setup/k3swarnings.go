@@ -18,7 +18,7 @@ import (
 	"limpet/server"
 )
 
-func printK3sProblems(w io.Writer, problems []string) {
+func printK3sProblems[T string | *k3s.Problem](w io.Writer, problems []T) {
 	for _, text := range problems {
 		_, _ = fmt.Fprintln(w, "limpet: warning:", text)
 	}
@@ -35,7 +35,7 @@ func memberConfig(file string) *server.Config {
 }
 
 // CurrentK3sProblems returns why the k3s on this machine cannot use limpet now.
-func CurrentK3sProblems(ctx context.Context) []string {
+func CurrentK3sProblems(ctx context.Context) []*k3s.Problem {
 	return k3s.Installed().Problems(ctx, k3s.Member{Config: memberConfig(change.InstalledFile()), Running: true})
 }
 
