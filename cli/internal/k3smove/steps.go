@@ -15,7 +15,6 @@ import (
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cluster"
-	"limpet/safefile"
 	"limpet/server/datadir"
 )
 
@@ -66,25 +65,18 @@ func (b *board) stopMember(ctx context.Context) error {
 	return errors.Join(startAtBoot(ctx, b.node.Service.Name, false), b.node.Service.Stop(ctx))
 }
 
-// emptyMember stops the member, and moves its files among its snapshots: that folder is on the same disk, and both an
-// import and an uninstallation leave it alone.
+// emptyMember stops the member, and sets its files aside.
 func (b *board) emptyMember(ctx context.Context) error {
 	if err := b.stopMember(ctx); err != nil {
 		return err
 	}
 	dir := b.member.Config.DataDir
-	snapshots := filepath.Join(dir, datadir.SnapshotsFolder)
-	aside := filepath.Join(snapshots, "k3s-setup-"+datadir.NewID())
-	for _, folder := range []string{dir, snapshots, aside} {
-		if err := b.node.Service.MakeFolder(folder); err != nil {
-			return err
-		}
+	if err := b.node.Service.MakeFolder(dir); err != nil {
+		return err
 	}
-	entries, err := os.ReadDir(dir)
-	for _, entry := range entries {
-		if name := entry.Name(); name != datadir.SnapshotsFolder && name != "lost+found" && !datadir.IsStray(entry) {
-			err = errors.Join(err, os.Rename(filepath.Join(dir, name), filepath.Join(aside, name)))
-		}
+	aside, err := datadir.Empty(dir, "k3s-setup-")
+	if err != nil {
+		return err
 	}
 	if b.isUnused {
 		_, _ = datadir.Erase(aside) // what stays is named below
@@ -92,7 +84,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 	if err := os.Remove(aside); err != nil && !errors.Is(err, os.ErrNotExist) {
 		b.say("The data directory's old files are kept in %s; check them before you delete them.", aside)
 	}
-	return errors.Join(err, safefile.SyncDir(dir))
+	return nil
 }
 
 // configure changes the member's settings. An empty value means the default.
