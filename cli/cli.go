@@ -42,6 +42,11 @@ func Run(args []string, version string) int {
 	default:
 		args = hideSecrets(args, slices.Contains(args, "server"))
 	}
+	if len(args) > 1 && args[1] == "server" { // the other commands would stay in its memory
+		app := &cli.App{Version: version, Writer: os.Stdout, Commands: []*cli.Command{serverCommand(version)}}
+		program.Complete(app, api.Version)
+		return program.Run(app, args, cluster.ErrRemoved)
+	}
 	app := newApp(version, os.Stdout)
 	program.AddFacts(app, memberFacts) // not in newApp, whose commands all get a manual page
 	witnesscli.AddAfterInstall(app)
