@@ -42,7 +42,7 @@ var allowedImports = []importRule{
 		"wear", "cluster", "witness", "trust", "textfile", "systemd", "internal/memory", "api/console",
 		"server/clientport", "internal/localnet", "internal/plural", "internal/manual", "cli/internal/copies",
 		"cli/internal/setup", "internal/member/settings", "internal/othertoken", "server/datadir",
-		"cli/internal/k3smove", "internal/site", "internal/wait",
+		"cli/internal/k3smove", "internal/site", "cli/internal/lazy",
 	}},
 	{"cli/internal/clitest", []string{
 		"cli/cmdline", "cli/connect", "cli/serverflags", "internal/testbed/sim", "server", "server/servertest",
@@ -55,11 +55,7 @@ var allowedImports = []importRule{
 		"cli/internal/logging", "cli/internal/program", "cli/internal/recoverykey", "cli/internal/setup", "cli/printer",
 		"cli/serverflags", "cluster", "internal/encryption", "internal/fileutil", "internal/plural",
 		"internal/snapshotcall", "migrate", "safefile", "server", "sqlstore", "trust", "internal/member/settings",
-	}},
-	{"cli/internal/setup", []string{
-		"cli/internal/change", "internal/member/settings", "cli/internal/recoverykey",
-		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
-		"cluster", "safefile", "server", "trust",
+		"cli/internal/lazy",
 	}},
 	{"cli/internal/doctor", []string{
 		"internal/member/sharedbackup",
@@ -71,18 +67,25 @@ var allowedImports = []importRule{
 	}},
 	{"cli/internal/k3smove", []string{
 		"archive", "internal/finding", "migrate", "textfile",
-		"cli/cmdline", "cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
-		"cli/printer", "cluster", "internal/fileutil", "safefile", "server", "server/datadir",
+		"cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
+		"cli/printer", "cluster", "safefile", "server", "server/datadir", "cli/internal/lazy",
+		"cli/internal/setup",
+	}},
+	{"cli/internal/setup", []string{
+		"cli/internal/change", "internal/member/settings", "cli/internal/recoverykey",
+		"cli/cmdline", "cli/connect", "cli/internal/k3s", "cli/internal/program", "cli/printer", "cli/serverflags",
+		"cluster", "safefile", "server", "trust", "cli/internal/lazy",
 	}},
 	{"cli/internal/change", []string{
 		"cli/internal/canstop", "cli/internal/k3s", "internal/finding", "internal/member/sharedbackup",
 		"backup", "cli/cmdline", "cli/printer", "cli/serverflags", "internal/fileutil", "internal/member/settings",
 		"safefile", "cluster", "internal/disks", "server", "server/datadir", "systemd", "cli/internal/program", "trust",
-		"internal/localnet", "internal/othertoken", "internal/wait",
+		"internal/localnet", "internal/othertoken", "internal/wait", "cli/connect", "cli/internal/lazy",
 	}},
 	{"cli/internal/witnesscli", []string{
 		"cli/internal/program", "cli/internal/canstop", "cli/internal/logging", "cli/printer", "cli/cmdline",
 		"server/memtune", "witness", "witness/link", "safefile", "textfile", "systemd", "internal/plural",
+		"cli/internal/lazy",
 	}},
 	{"cli/internal/canstop", []string{"cli/printer", "internal/plural"}},
 	{"cli/internal/logging", []string{"cli/printer", "cli/cmdline"}},
@@ -105,16 +108,21 @@ var allowedImports = []importRule{
 		"sqlstore", "archive", "cli/printer",
 		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"internal/wait",
-		"textfile", "internal/finding",
+		"textfile", "internal/finding", "cli/internal/lazy",
 	}},
-	{"cli/internal/program", []string{"internal/disks", "internal/fileutil", "cli/printer", "cli/cmdline", "systemd"}},
+	{"cli/internal/program", []string{
+		"internal/disks", "internal/fileutil", "cli/printer", "cli/cmdline", "systemd", "cli/internal/lazy",
+	}},
 	{"cli/connect", []string{
 		"internal/member/sharedbackup",
 		"cli/serverflags", "cli/cmdline", "server", "api/ops", "cluster", "certs", "textfile", "internal/proxyenv",
 	}},
 	{"cli/serverflags", []string{"cli/cmdline", "server", "backup", "trust", "safefile", "internal/member/settings"}},
 	{"cli/printer", []string{"internal/fileutil"}},
-	{"cli/cmdline", []string{"internal/fileutil", "internal/plural"}},
+	{"cli/cmdline", []string{
+		"internal/fileutil", "internal/plural", "cli/internal/lazy",
+	}},
+	{"cli/internal/lazy", nil},
 	{"internal/testbed/backuptest", []string{"internal/testbed/sim", "archive", "backup", "sqlstore", "txn"}},
 	{"internal/testbed/membertest", []string{
 		"internal/testbed/sim", "internal/testbed/watchtest", "server", "server/servertest", "login", "testtime",

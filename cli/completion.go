@@ -4,13 +4,13 @@ import (
 	_ "embed"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/lazy"
 	"limpet/internal/shell"
 )
 
@@ -116,7 +116,7 @@ func argumentValues(usage string) []string {
 		switch {
 		case word == "FILE", strings.HasSuffix(word, ".DB"):
 			words = append(words, anyFile)
-		case literalWord.MatchString(word):
+		case literalWord().MatchString(word):
 			words = append(words, word)
 		}
 	}
@@ -124,14 +124,14 @@ func argumentValues(usage string) []string {
 }
 
 var (
-	literalWord = regexp.MustCompile(`^[a-z]+$`)
+	literalWord = lazy.Regexp(`^[a-z]+$`)
 	// literalWords matches the usage of a flag that begins with all its values: "text or json".
-	literalWords = regexp.MustCompile(`^[a-z]+(, [a-z]+)* or [a-z]+(;|$)`)
+	literalWords = lazy.Regexp(`^[a-z]+(, [a-z]+)* or [a-z]+(;|$)`)
 	// pemFlag matches names of flags for files that fileFlag does not recognize.
-	pemFlag = regexp.MustCompile(`^(to-|discovery-)?(cacert|cert|key)$|^s3-endpoint-ca$`)
+	pemFlag = lazy.Regexp(`^(to-|discovery-)?(cacert|cert|key)$|^s3-endpoint-ca$`)
 	// fileFlag and folderFlag match names of other flags for files and folders.
-	fileFlag   = regexp.MustCompile(`file$|^(out|bin|log-outputs?)$`)
-	folderFlag = regexp.MustCompile(`(^|-)dir$|^(certs|place)$`)
+	fileFlag   = lazy.Regexp(`file$|^(out|bin|log-outputs?)$`)
+	folderFlag = lazy.Regexp(`(^|-)dir$|^(certs|place)$`)
 )
 
 func flagCompletionOf(f cli.Flag) flagCompletion {
@@ -143,11 +143,11 @@ func flagCompletionOf(f cli.Flag) flagCompletion {
 	name := f.Names()[0]
 	switch {
 	case !w.value:
-	case folderFlag.MatchString(name):
+	case folderFlag().MatchString(name):
 		w.values = []string{anyFolder}
-	case fileFlag.MatchString(name), pemFlag.MatchString(name):
+	case fileFlag().MatchString(name), pemFlag().MatchString(name):
 		w.values = []string{anyFile}
-	case literalWords.MatchString(w.usage):
+	case literalWords().MatchString(w.usage):
 		words, _, _ := strings.Cut(w.usage, ";")
 		w.values = strings.Split(strings.ReplaceAll(words, " or ", ", "), ", ")
 	}

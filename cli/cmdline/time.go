@@ -3,11 +3,12 @@ package cmdline
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"limpet/cli/internal/lazy"
 )
 
 // TimeFormats says in the help how times are written.
@@ -28,10 +29,10 @@ var dateLayouts = []string{
 }
 
 // clockPattern matches the time of day: hour, minute, second, its fraction, and AM or PM.
-var clockPattern = regexp.MustCompile(`(?i)(?:^|[ T_])(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?: ?([AP]M)\b)?`)
+var clockPattern = lazy.Regexp(`(?i)(?:^|[ T_])(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?: ?([AP]M)\b)?`)
 
 // remarkPattern matches what programs add to a time: the zone in words, or Go's monotonic clock.
-var remarkPattern = regexp.MustCompile(` (\([^()]*\)|m=[+-][\d.]+)$`)
+var remarkPattern = lazy.Regexp(` (\([^()]*\)|m=[+-][\d.]+)$`)
 
 // TimeText returns a time in this machine's zone, in a form that ParseTime reads on any machine.
 func TimeText(t time.Time) string { return t.Local().Format(time.DateTime) + " " + ZoneText(t) }
@@ -93,7 +94,7 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 		return time.Unix(int64(seconds), 0).In(now.Location()), nil
 	}
-	rest, clock, hasClock, err := cutClock(remarkPattern.ReplaceAllString(text, ""))
+	rest, clock, hasClock, err := cutClock(remarkPattern().ReplaceAllString(text, ""))
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -134,7 +135,7 @@ func parseAgo(text string, now time.Time) (time.Time, bool) {
 
 // cutClock returns text without the time of day, and that as the time since midnight.
 func cutClock(text string) (rest string, clock time.Duration, found bool, _ error) {
-	m := clockPattern.FindStringSubmatch(text)
+	m := clockPattern().FindStringSubmatch(text)
 	if m == nil {
 		return text, 0, false, nil
 	}

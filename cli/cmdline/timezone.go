@@ -3,11 +3,12 @@ package cmdline
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 	_ "time/tzdata" // containers and small systems have no zone files
+
+	"limpet/cli/internal/lazy"
 )
 
 // zoneMinutes has the offsets of abbreviations that date prints. It lacks CST and IST, which each stand for three
@@ -23,16 +24,16 @@ var zoneMinutes = map[string]int{
 
 var (
 	// offsetPattern matches +01, +0100, +01:00 and GMT+1.
-	offsetPattern = regexp.MustCompile(`^(?i:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$`)
+	offsetPattern = lazy.Regexp(`^(?i:UTC|GMT)?([+-])([01]?\d|2[0-3])(?::?([0-5]\d))?$`)
 	// zoneNamePattern matches names such as Europe/Berlin.
-	zoneNamePattern     = regexp.MustCompile(`^[A-Za-z]+(/[\w+-]+)+$`)
-	abbreviationPattern = regexp.MustCompile(`^[A-Z]{2,4}T$`)
+	zoneNamePattern     = lazy.Regexp(`^[A-Za-z]+(/[\w+-]+)+$`)
+	abbreviationPattern = lazy.Regexp(`^[A-Z]{2,4}T$`)
 )
 
 func isZone(word string) bool {
 	_, known := zoneMinutes[strings.ToUpper(word)]
-	abbreviation := abbreviationPattern.MatchString(word) && word != "OCT"
-	return known || abbreviation || offsetPattern.MatchString(word) || zoneNamePattern.MatchString(word)
+	abbreviation := abbreviationPattern().MatchString(word) && word != "OCT"
+	return known || abbreviation || offsetPattern().MatchString(word) || zoneNamePattern().MatchString(word)
 }
 
 // findZone returns the zone that words name, or that of now if there are none.
@@ -42,14 +43,14 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 		return time.Local, checkTZ(os.Getenv("TZ"), time.Local)
 	case len(words) == 0:
 		return now.Location(), nil
-	case len(words) > 2, len(words) == 2 && !offsetPattern.MatchString(words[0]): // Go prints "+0100 CET"
+	case len(words) > 2, len(words) == 2 && !offsetPattern().MatchString(words[0]): // Go prints "+0100 CET"
 		return nil, errNoTime
 	}
 	word := words[0]
-	if m := offsetPattern.FindStringSubmatch(word); m != nil {
+	if m := offsetPattern().FindStringSubmatch(word); m != nil {
 		return time.FixedZone("", number(m[1]+"1")*(number(m[2])*3600+number(m[3])*60)), nil
 	}
-	if zoneNamePattern.MatchString(word) {
+	if zoneNamePattern().MatchString(word) {
 		zone, err := time.LoadLocation(word)
 		if err != nil {
 			return nil, fmt.Errorf("there is no zone %s; give one such as Europe/Berlin, or an offset such as +01:00", word)

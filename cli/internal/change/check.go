@@ -8,12 +8,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/lazy"
 	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/disks"
@@ -216,9 +216,9 @@ func (c *Change) checkStop(ctx context.Context, o Options) error {
 	return err
 }
 
-var certificateKey = regexp.MustCompile(`(cert-file|trusted-ca-file|auto-tls)$`)
+var certificateKey = lazy.Regexp(`(cert-file|trusted-ca-file|auto-tls)$`)
 
 // mayRemove reports whether a refusal to stop is about a certificate, and the change sets one.
 func (c *Change) mayRemove(refusal canstop.Verdict) bool {
-	return refusal.HasObstacle && slices.ContainsFunc(c.named, certificateKey.MatchString)
+	return refusal.HasObstacle && slices.ContainsFunc(c.named, certificateKey().MatchString)
 }

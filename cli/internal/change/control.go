@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"limpet/cli/internal/lazy"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/server"
@@ -232,10 +232,10 @@ func (s *Service) restartWithOpenRC(ctx context.Context) startState {
 }
 
 // failureLine matches the last words of a process.
-var failureLine = regexp.MustCompile(`(?m)^(limpet|panic|fatal error): .*`)
+var failureLine = lazy.Regexp(`(?m)^(limpet|panic|fatal error): .*`)
 
 func failureIn(log string) error {
-	if line := failureLine.FindString(log); line != "" {
+	if line := failureLine().FindString(log); line != "" {
 		return errors.New(strings.TrimPrefix(line, "limpet: "))
 	}
 	return nil

@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"limpet/cli/internal/lazy"
 	"limpet/safefile"
 	"limpet/systemd"
 )
@@ -29,8 +29,8 @@ type Service struct {
 }
 
 var (
-	programLine = regexp.MustCompile(`(?m)^(?:ExecStart=|command=")(/[^\s"]+)`)
-	userLine    = regexp.MustCompile(`(?m)^(?:User=|command_user=")([^\s":]+)`)
+	programLine = lazy.Regexp(`(?m)^(?:ExecStart=|command=")(/[^\s"]+)`)
+	userLine    = lazy.Regexp(`(?m)^(?:User=|command_user=")([^\s":]+)`)
 )
 
 // FindService returns the service that runs a member with a configuration file, or nil. It only reads files, so it also
@@ -45,7 +45,7 @@ func FindService(configFile string) *Service {
 	} {
 		path, _ := filepath.EvalSymlinks(fmt.Sprintf(pattern, name))
 		text, _ := os.ReadFile(path)
-		program, user := programLine.FindSubmatch(text), userLine.FindSubmatch(text)
+		program, user := programLine().FindSubmatch(text), userLine().FindSubmatch(text)
 		words := strings.FieldsFunc(string(text), func(r rune) bool { return strings.ContainsRune(" =\"\n", r) })
 		if program == nil || !slices.Contains(words, configFile) {
 			continue

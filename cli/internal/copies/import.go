@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/lazy"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/member/settings"
@@ -149,12 +149,12 @@ type importReport struct {
 }
 
 // sqlAddress matches the values of k3s's datastore-endpoint for which k3s runs a kine on another server.
-var sqlAddress = regexp.MustCompile(`^(postgres|postgresql|mysql|nats)://`)
+var sqlAddress = lazy.Regexp(`^(postgres|postgresql|mysql|nats)://`)
 
 // runImport builds the database in a folder beside the data directory, and then makes a member with it. file is
 // the path of the source, or "" if the source is a server.
 func runImport(c *cli.Context, version, file string, open func(*importFolder) (migrate.Source, error)) (err error) {
-	if sqlAddress.MatchString(file + c.String("endpoints")) {
+	if sqlAddress().MatchString(file + c.String("endpoints")) {
 		return errors.New("limpet cannot read that database directly: run kine on it, and import from kine; " +
 			"limpet import etcd --help has the commands")
 	}

@@ -4,16 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"os"
-	"regexp"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/lazy"
 	"limpet/migrate"
 )
 
 // snapshotName matches the names that limpet, k3s and people give to snapshots.
-var snapshotName = regexp.MustCompile(`^latest$|-\d{10}(\.\w+)*$|\.(db|zip|zst|age)$`)
+var snapshotName = lazy.Regexp(`^latest$|-\d{10}(\.\w+)*$|\.(db|zip|zst|age)$`)
 
 // isFileSource reports whether the source of limpet restore is one file, and not the place of a continuous backup.
 // In --place, a name does not decide: releases take any name there as a place.
@@ -22,7 +22,7 @@ func isFileSource(source string, isArgument bool) bool {
 		return !info.IsDir()
 	}
 	_, name := backup.SplitLocation(source)
-	return isArgument && snapshotName.MatchString(name)
+	return isArgument && snapshotName().MatchString(name)
 }
 
 // isKine reports whether a file is a SQLite database without an application ID, which limpet's have at byte 68.

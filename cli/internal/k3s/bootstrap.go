@@ -12,9 +12,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"time"
+
+	"limpet/cli/internal/lazy"
 )
 
 // Bootstrap has the keys in which k3s keeps its authorities and encryption keys. The name of a key has a hash of the
@@ -22,7 +23,7 @@ import (
 type Bootstrap map[string][]byte
 
 // tokenPrefix matches what a token has before its password: a hash of the authority, and a user.
-var tokenPrefix = regexp.MustCompile(`^K10(\w*::)?[^:]*:`)
+var tokenPrefix = lazy.Regexp(`^K10(\w*::)?[^:]*:`)
 
 // rotatedFiles has the files that k3s's rotations change, by their names in a Bootstrap. The key of an authority
 // changes only with its certificate.
@@ -33,7 +34,7 @@ var rotatedFiles = map[string]string{
 	"PasswdFile": "cred/passwd",
 }
 
-func passwordOf(token []byte) []byte { return tokenPrefix.ReplaceAll(bytes.TrimSpace(token), nil) }
+func passwordOf(token []byte) []byte { return tokenPrefix().ReplaceAll(bytes.TrimSpace(token), nil) }
 
 func keyOf(token []byte) string {
 	return fmt.Sprintf("/bootstrap/%.6x", sha256.Sum256(passwordOf(token)))

@@ -9,13 +9,13 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
 
 	"limpet/certs"
+	"limpet/cli/internal/lazy"
 	"limpet/textfile"
 )
 
@@ -128,11 +128,11 @@ func (d *Datastore) merge(file string, data []byte) {
 	}
 }
 
-var notInVariable = regexp.MustCompile(`\W`)
+var notInVariable = lazy.Regexp(`\W`)
 
 // variableOf returns the name of a flag's variable. k3s reads one for each flag about its data, tokens and name.
 func variableOf(flag string) string {
-	return "K3S_" + strings.ToUpper(notInVariable.ReplaceAllString(flag, "_"))
+	return "K3S_" + strings.ToUpper(notInVariable().ReplaceAllString(flag, "_"))
 }
 
 func (d Datastore) lookUp(flag string) setting {

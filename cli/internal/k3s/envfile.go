@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"limpet/cli/internal/lazy"
 	"limpet/safefile"
 	"limpet/textfile"
 )
@@ -28,7 +29,7 @@ func KeepVariables() (file string, err error) {
 	old, err := os.ReadFile(file)
 	added := ""
 	text, _ := textfile.Read(overwritten) // it is optional
-	for _, found := range assignment.FindAllStringSubmatch(string(text), -1) {
+	for _, found := range assignment().FindAllStringSubmatch(string(text), -1) {
 		line := export + found[1] + "=" + found[2] + "\n"
 		isInLine := found[1] == "K3S_TOKEN" || strings.Contains(found[2], InstallTokenFile)
 		if !isInLine && !strings.Contains(string(old), "\n"+line) {
@@ -46,12 +47,12 @@ func KeepVariables() (file string, err error) {
 
 var (
 	// installerLine matches the lines of a unit that k3s's installer writes again, apart from the command.
-	installerLine = regexp.MustCompile(`(?m)^(\[\w+\]|(Description|Documentation|WantedBy)=.*|` +
+	installerLine = lazy.Regexp(`(?m)^(\[\w+\]|(Description|Documentation|WantedBy)=.*|` +
 		`(Wants|After)=network-online.target|Type=notify|KillMode=process|Delegate=yes|User=root|LimitNOFILE=1048576|` +
 		`(LimitNPROC|LimitCORE|TasksMax)=infinity|TimeoutStartSec=0|Restart=always|RestartSec=5s|` +
 		`ExecStartPre=.*(modprobe (br_netfilter|overlay)|nm-cloud-setup.*)|` +
 		`EnvironmentFile=-/etc/(default/%N|sysconfig/%N|systemd/system/k3s.service.env))\r?$`)
-	startLine = regexp.MustCompile(`(?m)^[ \t]*ExecStart[ \t]*=(?:\\\r?\n|.)*`)
+	startLine = lazy.Regexp(`(?m)^[ \t]*ExecStart[ \t]*=(?:\\\r?\n|.)*`)
 )
 
 // KeepUnit copies a restored unit that its owner has edited into a drop-in, which k3s's installer does not replace.
@@ -70,8 +71,8 @@ func (d Datastore) KeepUnit() (file string, err error) {
 	if s.isPlain || hasOwnDropIn {
 		command = ""
 	}
-	text := startLine.ReplaceAllString(commentLine.ReplaceAllString(string(data), ""), command)
-	if err != nil || strings.TrimSpace(installerLine.ReplaceAllString(text, "")) == "" {
+	text := startLine().ReplaceAllString(commentLine().ReplaceAllString(string(data), ""), command)
+	if err != nil || strings.TrimSpace(installerLine().ReplaceAllString(text, "")) == "" {
 		return "", err
 	}
 	earlier, _ := os.ReadFile(file) // only a second restore has one

@@ -7,10 +7,10 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"limpet/cli/internal/lazy"
 	"limpet/cli/printer"
 	"limpet/internal/shell"
 	"limpet/safefile"
@@ -58,13 +58,13 @@ func WriteInstallToken(token string) error {
 
 // These match the names of flags, also those of components.
 var (
-	secretFlag = regexp.MustCompile(`^(agent-token|vpn-auth)$`)
+	secretFlag = lazy.Regexp(`^(agent-token|vpn-auth)$`)
 	// setupFlag is replaced by limpet k3s setup, or has no effect with limpet.
-	setupFlag = regexp.MustCompile(`^(token|token-file|server|url|cluster-(init|reset.*)|datastore-.*|etcd-.*)$`)
+	setupFlag = lazy.Regexp(`^(token|token-file|server|url|cluster-(init|reset.*)|datastore-.*|etcd-.*)$`)
 	// nodeFlag describes one machine.
-	nodeFlag    = regexp.MustCompile(`^(node-(name|labels?|.*-dns|external-ip)|provider-id|hostname-override)$`)
-	addressFlag = regexp.MustCompile(`^(node-ip|(.*-)?address)$`)
-	k3sVariable = regexp.MustCompile(`^K3S_[A-Z_]+$`)
+	nodeFlag    = lazy.Regexp(`^(node-(name|labels?|.*-dns|external-ip)|provider-id|hostname-override)$`)
+	addressFlag = lazy.Regexp(`^(node-ip|(.*-)?address)$`)
+	k3sVariable = lazy.Regexp(`^K3S_[A-Z_]+$`)
 )
 
 // installLine collects the parts of a command that installs k3s.
@@ -141,7 +141,7 @@ func (l *installLine) addToken() {
 
 func (l *installLine) addVariable(s setting) {
 	value := shell.Literal(s.value)
-	if isHidden := secretFlag.MatchString(s.name) && !l.ShowsSecrets; isHidden || s.value == maskedValue {
+	if isHidden := secretFlag().MatchString(s.name) && !l.ShowsSecrets; isHidden || s.value == maskedValue {
 		value = shell.FromVariable(l.askFor(s))
 	}
 	l.command = l.command.Set(variableOf(s.name), value)
@@ -169,8 +169,8 @@ func (l *installLine) askFor(s setting) (variable string) {
 func (l *installLine) addOwnWords() {
 	for s, words := range eachFlag(l.d.service.words) {
 		switch {
-		case setupFlag.MatchString(s.name) && s.value != strayWord:
-		case secretFlag.MatchString(s.name) && !strings.HasPrefix(s.value, "$"):
+		case setupFlag().MatchString(s.name) && s.value != strayWord:
+		case secretFlag().MatchString(s.name) && !strings.HasPrefix(s.value, "$"):
 			l.addVariable(s)
 		default:
 			l.command = l.command.With(words...)
@@ -184,7 +184,7 @@ func (l *installLine) addSettingsOf(from Server) {
 	for _, name := range slices.Sorted(maps.Keys(from.env)) {
 		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "K3S_"), "_", "-"))
 		s := setting{name: flag, value: from.env[name]}
-		if k3sVariable.MatchString(name) && flag != "data-dir" && l.inherits(from, s) { // k3s sets that one itself
+		if k3sVariable().MatchString(name) && flag != "data-dir" && l.inherits(from, s) { // k3s sets that one itself
 			l.addVariable(s)
 			taken = append(taken, setting{name: name, value: s.value})
 		}
@@ -196,7 +196,7 @@ func (l *installLine) addSettingsOf(from Server) {
 			continue
 		case s.name == "":
 			l.addArgument("", s)
-		case secretFlag.MatchString(s.name):
+		case secretFlag().MatchString(s.name):
 			l.addVariable(s)
 		case s.value == "true":
 			l.command = l.command.With(flag)
@@ -216,11 +216,11 @@ func (l *installLine) inherits(from Server, s setting) bool {
 	own := l.d.list(s.name)
 	switch {
 	case s.name == "cluster-init" && s.value == strayWord:
-	case setupFlag.MatchString(s.name), s.name == "config", s.name == "config-file", s.turnsElectionOff():
+	case setupFlag().MatchString(s.name), s.name == "config", s.name == "config-file", s.turnsElectionOff():
 		return false
 	case slices.Contains(own, s.value), s.value == maskedValue && len(own) > 0:
 		return false
-	case s.isOtherAddress(), nodeFlag.MatchString(s.inner().name) && from.Name != l.d.NodeName():
+	case s.isOtherAddress(), nodeFlag().MatchString(s.inner().name) && from.Name != l.d.NodeName():
 		l.note("The command omits --%s=%s, which describes %s. Add this machine's value if it needs one.",
 			s.name, s.value, from.Name)
 		return false
@@ -235,7 +235,7 @@ func (s setting) isOtherAddress() bool {
 		address = host
 	}
 	ip := net.ParseIP(address)
-	return addressFlag.MatchString(s.inner().name) && ip != nil && !ip.IsUnspecified() && !isLocalHost(address)
+	return addressFlag().MatchString(s.inner().name) && ip != nil && !ip.IsUnspecified() && !isLocalHost(address)
 }
 
 // checkMachine notes the addresses and files that the local and further settings name, and that this machine lacks.

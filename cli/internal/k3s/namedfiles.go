@@ -5,11 +5,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"limpet/archive"
+	"limpet/cli/internal/lazy"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
@@ -18,14 +18,14 @@ import (
 // These match the names of flags and variables. Any other setting whose value is an absolute path names a file.
 var (
 	// notAnInput names what k3s writes or connects to, or what only looks like a path.
-	notAnInput = regexp.MustCompile(`(?i)^(l|log|write-kubeconfig|(k3s_)?data.dir|k3s_kubeconfig_output|kubeconfig|` +
+	notAnInput = lazy.Regexp(`(?i)^(l|log|write-kubeconfig|(k3s_)?data.dir|k3s_kubeconfig_output|kubeconfig|` +
 		`path|home|etcd-.*|cluster-reset.*)$|log-(path|file|dir)$|cgroup|endpoint$|-prefix$|-paths$`)
 	// dataDirectory is not even looked at, since it may be on a network disk that hangs.
-	dataDirectory = regexp.MustCompile(`-(dir|path)$`)
+	dataDirectory = lazy.Regexp(`-(dir|path)$`)
 )
 
 // systemPath matches what the operating system provides.
-var systemPath = regexp.MustCompile(`^/(dev|proc|sys|(var/)?run|(usr/)?s?bin)/`)
+var systemPath = lazy.Regexp(`^/(dev|proc|sys|(var/)?run|(usr/)?s?bin)/`)
 
 // settingsDirectory is the only flag that names a directory with settings. It belongs to the kubelet.
 const settingsDirectory = "config-dir"
@@ -45,7 +45,7 @@ func pathsIn(settings []setting) map[string]string {
 		s = s.inner()
 		for value := range strings.SplitSeq(s.value, ",") {
 			path, _, _ := strings.Cut(value, ":") // as in tls-sni-cert-key=CERT,KEY:DOMAINS
-			if filepath.IsAbs(path) && !notAnInput.MatchString(s.name) {
+			if filepath.IsAbs(path) && !notAnInput().MatchString(s.name) {
 				paths[filepath.Clean(path)] = s.name
 			}
 		}
@@ -62,7 +62,7 @@ func (d Datastore) namedPaths() map[string]string {
 		}
 	}
 	for _, word := range d.service.programs {
-		if !systemPath.MatchString(word) && filepath.Base(word) != "k3s" {
+		if !systemPath().MatchString(word) && filepath.Base(word) != "k3s" {
 			all = append(all, setting{value: word})
 		}
 	}
@@ -81,7 +81,7 @@ func splitNamed(paths map[string]string) (files, others []string) {
 		switch flag := paths[path]; {
 		case flag == settingsDirectory:
 			files = append(files, path)
-		case dataDirectory.MatchString(flag), systemPath.MatchString(path), isDirectory(path):
+		case dataDirectory().MatchString(flag), systemPath().MatchString(path), isDirectory(path):
 			others = append(others, path)
 		default:
 			files = append(files, path)
@@ -156,6 +156,6 @@ func (d Datastore) missingFiles(further []setting) []string {
 	maps.Copy(paths, pathsIn(further))
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(paths)), func(path string) bool {
 		isCreated := strings.Contains(path, "/server/tls/") || strings.Contains(path, "/server/cred/")
-		return isCreated || path == InstallTokenFile || dataDirectory.MatchString(paths[path]) || exists(path)
+		return isCreated || path == InstallTokenFile || dataDirectory().MatchString(paths[path]) || exists(path)
 	})
 }

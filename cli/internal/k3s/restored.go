@@ -8,12 +8,12 @@ import (
 	"encoding/base64"
 	"errors"
 	"os"
-	"regexp"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/archive"
+	"limpet/cli/internal/lazy"
 	"limpet/internal/member/kubeservers"
 	"limpet/sqlstore"
 )
@@ -21,9 +21,9 @@ import (
 var (
 	// firstKeyPrefix begins an object that has the first key of --secrets-encryption. Later keys have a time in their
 	// names, and k3s always stores them in the data.
-	firstKeyPrefix = regexp.MustCompile(`^k8s:enc:(aescbc|secretbox):v1:(?:aescbc|secretbox)key:`)
+	firstKeyPrefix = lazy.Regexp(`^k8s:enc:(aescbc|secretbox):v1:(?:aescbc|secretbox)key:`)
 	// keyInFile matches a key in an EncryptionConfiguration, in JSON or YAML.
-	keyInFile = regexp.MustCompile(`\bsecret"?:\s*["']?([A-Za-z0-9+/]{22,43}=*)`)
+	keyInFile = lazy.Regexp(`\bsecret"?:\s*["']?([A-Za-z0-9+/]{22,43}=*)`)
 )
 
 // Restored says what k3s needs to read a database.
@@ -42,7 +42,7 @@ func ReadRestored(database string) (Restored, error) {
 			delete(r.Bootstrap, row.Key)
 		} else if kubeservers.BootstrapKey.MatchString(row.Key) {
 			r.Bootstrap[row.Key] = bytes.Clone(row.Value)
-		} else if found := firstKeyPrefix.FindSubmatch(row.Value); found != nil {
+		} else if found := firstKeyPrefix().FindSubmatch(row.Value); found != nil {
 			r.withFirstKey[row.Key] = nil
 			if sealed := row.Value[len(found[0]):]; string(found[1]) == "aescbc" && len(sealed) >= 2*aes.BlockSize {
 				r.withFirstKey[row.Key] = bytes.Clone(sealed[:2*aes.BlockSize])
@@ -61,7 +61,7 @@ func (r Restored) NeedsKeyFile(token []byte) bool {
 // server gives its own key the same name. For secretbox, it checks only the name: that cipher needs whole values.
 func (r Restored) IsKeyFile(content []byte) bool {
 	var keys []cipher.Block
-	for _, found := range keyInFile.FindAllSubmatch(content, -1) {
+	for _, found := range keyInFile().FindAllSubmatch(content, -1) {
 		key, _ := base64.StdEncoding.DecodeString(string(found[1])) // an invalid one decrypts nothing
 		if block, err := aes.NewCipher(key); err == nil {
 			keys = append(keys, block)
@@ -92,7 +92,7 @@ func (d Datastore) HasLostKey(ctx context.Context, list Lister, b Bootstrap, tok
 		return false
 	}
 	secrets, _ := list(ctx, d.Prefix()+"secrets/", false) // after an error, nothing is proven
-	return slices.ContainsFunc(secrets, func(kv *mvccpb.KeyValue) bool { return firstKeyPrefix.Match(kv.Value) })
+	return slices.ContainsFunc(secrets, func(kv *mvccpb.KeyValue) bool { return firstKeyPrefix().Match(kv.Value) })
 }
 
 // Keys has what a restore has found in the backup for this machine. A field is nil if the machine has the right value

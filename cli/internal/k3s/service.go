@@ -8,10 +8,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
+	"limpet/cli/internal/lazy"
 	"limpet/textfile"
 )
 
@@ -60,13 +60,13 @@ func readService(root, name string) service {
 	return s
 }
 
-var dataSetting = regexp.MustCompile(`--data-dir|--config\b|--datastore-|server.*\s-[cd]\b|` +
+var dataSetting = lazy.Regexp(`--data-dir|--config\b|--datastore-|server.*\s-[cd]\b|` +
 	`K3S_(DATA_DIR|DATASTORE_ENDPOINT|CONFIG_FILE)`)
 
 // movesData reports whether a file is a script that may decide where k3s has its data.
 func movesData(file string) bool {
 	text, _ := textfile.Read(file)
-	return bytes.HasPrefix(text, []byte("#!")) && dataSetting.Match(text)
+	return bytes.HasPrefix(text, []byte("#!")) && dataSetting().Match(text)
 }
 
 // isInstalled is false for a service that was restored without its program.
@@ -111,10 +111,10 @@ func unitFiles(root, name string) (files []string) {
 }
 
 var (
-	wordVariable  = regexp.MustCompile(`^\$\w+$`)
-	innerVariable = regexp.MustCompile(`\$\{\w+\}`)
-	commentLine   = regexp.MustCompile(`(?m)^[ \t]*[#;].*\n?`)
-	assignment    = regexp.MustCompile(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=((?:\\\r?\n|.)*)\n?`)
+	wordVariable  = lazy.Regexp(`^\$\w+$`)
+	innerVariable = lazy.Regexp(`\$\{\w+\}`)
+	commentLine   = lazy.Regexp(`(?m)^[ \t]*[#;].*\n?`)
+	assignment    = lazy.Regexp(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=((?:\\\r?\n|.)*)\n?`)
 )
 
 // readUnit returns the command line (systemd.service(5)). Files of variables win over Environment (systemd.exec(5)).
@@ -128,7 +128,7 @@ func (s *service) readUnit(root, name string) (args []string) {
 	for _, file := range unitFiles(root, name) {
 		s.unit = cmp.Or(s.unit, file)
 		data, _ := textfile.Read(file) // only root may read some of them
-		for _, option := range assignment.FindAllStringSubmatch(commentLine.ReplaceAllString(string(data), ""), -1) {
+		for _, option := range assignment().FindAllStringSubmatch(commentLine().ReplaceAllString(string(data), ""), -1) {
 			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
 			switch {
 			case key == "ExecStart":
@@ -147,12 +147,12 @@ func (s *service) readUnit(root, name string) (args []string) {
 	s.readVariables(root)
 	s.noteCommand(splitWords(command))
 	for _, word := range splitWords(specifiers.Replace(command)) {
-		if wordVariable.MatchString(word) {
+		if wordVariable().MatchString(word) {
 			args = append(args, splitWords(s.variable(word[1:]))...)
 			continue
 		}
 		expand := func(text string) string { return os.Expand(text, s.variable) }
-		args = append(args, innerVariable.ReplaceAllStringFunc(word, expand))
+		args = append(args, innerVariable().ReplaceAllStringFunc(word, expand))
 	}
 	return args
 }
@@ -197,7 +197,7 @@ func (s *service) readScript(root, name string) []string {
 func (s *service) readVariables(root string) {
 	for _, file := range s.envFiles {
 		data, _ := textfile.Read(root + file) // each is optional
-		for _, found := range assignment.FindAllStringSubmatch(string(data), -1) {
+		for _, found := range assignment().FindAllStringSubmatch(string(data), -1) {
 			s.assign(root+file, []string{found[1] + "=" + strings.Join(splitWords(found[2]), " ")})
 		}
 	}
@@ -211,10 +211,12 @@ func (s *service) assign(file string, words []string) {
 	}
 }
 
+const wordPartPattern = `(?s)'[^']*'|"(?:\\.|[^"\\])*"|\\.`
+
 var (
-	wordPart = regexp.MustCompile(`(?s)'[^']*'|"(?:\\.|[^"\\])*"|\\.`)
-	word     = regexp.MustCompile(`(?s)#[^\n]*|(?:` + wordPart.String() + `|\S)+`)
-	escape   = regexp.MustCompile("\\\\([\"\\\\$`])")
+	wordPart = lazy.Regexp(wordPartPattern)
+	word     = lazy.Regexp(`(?s)#[^\n]*|(?:` + wordPartPattern + `|\S)+`)
+	escape   = lazy.Regexp("\\\\([\"\\\\$`])")
 )
 
 // splitWords removes quotes, comments and escaped line ends, as far as systemd and sh agree on them.
@@ -224,13 +226,13 @@ func splitWords(text string) (words []string) {
 		case '\'':
 			return part[1 : len(part)-1]
 		case '"':
-			return escape.ReplaceAllString(part[1:len(part)-1], "$1")
+			return escape().ReplaceAllString(part[1:len(part)-1], "$1")
 		}
 		return part[1:]
 	}
-	for _, found := range word.FindAllString(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(text), -1) {
+	for _, found := range word().FindAllString(strings.NewReplacer("\\\n", " ", "\\\r\n", " ").Replace(text), -1) {
 		if found[0] != '#' {
-			words = append(words, wordPart.ReplaceAllStringFunc(found, unquote))
+			words = append(words, wordPart().ReplaceAllStringFunc(found, unquote))
 		}
 	}
 	return words

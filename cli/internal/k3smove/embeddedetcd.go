@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/lazy"
 	"limpet/internal/shell"
 	"limpet/migrate"
 	"limpet/server/datadir"
@@ -37,7 +37,7 @@ const localEtcd = "https://127.0.0.1:2379"
 var errEtcdSilent = errors.New("the embedded etcd does not answer")
 
 // memberSuffix is what k3s adds to a node's name for its member.
-var memberSuffix = regexp.MustCompile(`-[0-9a-f]{8}$`)
+var memberSuffix = lazy.Regexp(`-[0-9a-f]{8}$`)
 
 // etcdMember is another member of the embedded etcd, which answers.
 type etcdMember struct {
@@ -114,7 +114,7 @@ func (b *board) findOtherEtcds(ctx context.Context) error {
 			continue
 		}
 		url := m.ClientURLs[0]
-		other := etcdMember{memberSuffix.ReplaceAllString(m.Name, ""), url, b.etcdStatus(ctx, url)}
+		other := etcdMember{memberSuffix().ReplaceAllString(m.Name, ""), url, b.etcdStatus(ctx, url)}
 		if other.status != nil {
 			b.otherEtcds = append(b.otherEtcds, other)
 			surplus = append(surplus, other.name)

@@ -2,14 +2,15 @@ package program
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strconv"
+
+	"limpet/cli/internal/lazy"
 )
 
 // versionPattern matches versions as in tags and in git describe: numbers, a pre-release, the commits since
 // then, and whether the tree had changes.
-var versionPattern = regexp.MustCompile(`^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(.+?))??(?:-(\d+)-g[0-9a-f]{7,})?(?:-dirty)?(?:\+.*)?$`)
+var versionPattern = lazy.Regexp(`^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(.+?))??(?:-(\d+)-g[0-9a-f]{7,})?(?:-dirty)?(?:\+.*)?$`)
 
 // undatedBuild is the pre-release of a build without make, which does not know when its commit was made.
 const undatedBuild = "dev"
@@ -19,7 +20,7 @@ const undatedBuild = "dev"
 // newer. 1.2.3-dev can be any of these, so it is neither newer nor older than they are. A text that is not a version
 // is neither newer nor older than any other.
 func NewerVersion(a, b string) bool {
-	x, y := versionPattern.FindStringSubmatch(a), versionPattern.FindStringSubmatch(b)
+	x, y := versionPattern().FindStringSubmatch(a), versionPattern().FindStringSubmatch(b)
 	if x == nil || y == nil {
 		return false
 	}
@@ -45,11 +46,11 @@ func compareNumbers(a, b string) int {
 	return cmp.Compare(x, y)
 }
 
-var digitRuns = regexp.MustCompile(`\d+|\D+`)
+var digitRuns = lazy.Regexp(`\d+|\D+`)
 
 // compareNatural compares texts, and the numbers in them as numbers: rc9 comes before rc10.
 func compareNatural(a, b string) int {
-	return slices.CompareFunc(digitRuns.FindAllString(a, -1), digitRuns.FindAllString(b, -1), func(x, y string) int {
+	return slices.CompareFunc(digitRuns().FindAllString(a, -1), digitRuns().FindAllString(b, -1), func(x, y string) int {
 		if isDigit(x[0]) && isDigit(y[0]) {
 			return compareNumbers(x, y)
 		}

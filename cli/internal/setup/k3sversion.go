@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
-	"regexp"
 	"strings"
 	"time"
 
+	"limpet/cli/internal/lazy"
 	"limpet/cli/internal/program"
 )
 
@@ -20,7 +20,7 @@ var socketFileReleases = []string{"v1.34.9", "v1.35.5", "v1.36.1"}
 const k3sVersionTimeout = 10 * time.Second
 
 // k3sVersionLine matches the first line of k3s --version: k3s version v1.36.1+k3s1 (HASH).
-var k3sVersionLine = regexp.MustCompile(`(?m)^k3s version (v\S+)`)
+var k3sVersionLine = lazy.Regexp(`(?m)^k3s version (v\S+)`)
 
 // checkK3sVersion returns an error if the k3s on this machine may be too old for a datastore endpoint. It
 // returns nil if there is no k3s, or if its version is not known.
@@ -43,7 +43,7 @@ func k3sVersion(ctx context.Context) string {
 	cmd := exec.CommandContext(ctx, "k3s", "--version")
 	cmd.WaitDelay = time.Second // for processes that k3s has started
 	out, _ := cmd.Output()      // without output, the version is not known
-	found := k3sVersionLine.FindSubmatch(out)
+	found := k3sVersionLine().FindSubmatch(out)
 	if found == nil {
 		return ""
 	}

@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/lazy"
 	"limpet/cli/internal/logging"
 	"limpet/systemd"
 	"limpet/textfile"
@@ -26,16 +26,16 @@ import (
 type settings []string
 
 // plainValue matches the values that systemd and sh read alike, without quotes.
-var plainValue = regexp.MustCompile(`^[]A-Za-z0-9/._@:%+[-]*$`)
+var plainValue = lazy.Regexp(`^[]A-Za-z0-9/._@:%+[-]*$`)
 
 // comment matches a comment after a value. After a value in quotes, systemd drops the space before the #.
-var comment = regexp.MustCompile(`(\s+#|#\s).*`)
+var comment = lazy.Regexp(`(\s+#|#\s).*`)
 
 // dropComments removes comments from the witness's variables. Unlike sh, systemd takes them for a part of the value.
 func dropComments() {
 	for _, entry := range os.Environ() {
 		if name, value, _ := strings.Cut(entry, "="); strings.HasPrefix(name, witnessVariable("")[0]) {
-			_ = os.Setenv(name, comment.ReplaceAllString(value, "")) // the name is valid
+			_ = os.Setenv(name, comment().ReplaceAllString(value, "")) // the name is valid
 		}
 	}
 }
@@ -55,7 +55,7 @@ func readSettings(file string) (settings, error) {
 // valueIn returns the value that a line gives to a flag. ok is false if the line is about something else.
 func valueIn(line, flag string) (value string, ok bool) {
 	value, ok = strings.CutPrefix(strings.TrimSpace(line), witnessVariable(flag)[0]+"=")
-	return strings.Trim(comment.ReplaceAllString(value, ""), `"'`), ok
+	return strings.Trim(comment().ReplaceAllString(value, ""), `"'`), ok
 }
 
 // get returns the value of a flag; empty means the default. The last line counts.
@@ -75,7 +75,7 @@ func (s *settings) set(flag, value string) error {
 		return nil
 	case strings.HasPrefix(value, "--"):
 		return fmt.Errorf("--%s needs a value", flag)
-	case !plainValue.MatchString(value):
+	case !plainValue().MatchString(value):
 		return fmt.Errorf("--%s is %q: use letters, digits and /._@:%%+-[]", flag, value)
 	}
 	*s = slices.DeleteFunc(*s, func(line string) bool {
