@@ -25,6 +25,7 @@ type Lister func(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.K
 
 // Data has what a store says about its k3s.
 type Data struct {
+	Prefix    string // of the Kubernetes objects
 	Bootstrap Bootstrap
 	Servers   []Server // also those that are off; the one whose Node was written last comes first
 	Alive     []string // the addresses of the API servers that have renewed their key in the last 15 s
@@ -66,6 +67,7 @@ func (d Datastore) ReadData(ctx context.Context, list Lister) (data Data, err er
 			}
 		}
 	}
+	data.Prefix = prefix
 	for _, kv := range read(prefix+"masterleases/", true) {
 		data.Alive = append(data.Alive, path.Base(string(kv.Key)))
 	}

@@ -41,7 +41,7 @@ func Command() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: asChange(runSetup),
-	}, addNodeCommand()}}
+	}, addNodeCommand(), resetCommand()}}
 }
 
 // step is one line of a plan.

@@ -98,8 +98,8 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	t.follows = t.from.Kind == k3s.OwnEtcd && !keeps && !b.isAlone()
 	t.imports = moves && !keeps && !t.follows
 	var data k3s.Data
-	if b.hasK3s && b.report.Leader != "" {
-		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
+	if b.hasK3s {
+		data = b.heldData(ctx)
 	}
 	leavesEtcd := t.from.Kind == k3s.OwnEtcd && !t.follows
 	t.releases = leavesEtcd || data.HasEtcdFinalizer
@@ -135,7 +135,18 @@ func (b *board) findTask(ctx context.Context) (t *task, found string, err error)
 	case uses:
 		return t, "k3s is set to use limpet.", nil
 	}
+	if held := b.heldData(ctx); len(held.Bootstrap) > 0 {
+		return t, "This machine has no k3s data of its own. k3s will use the data in limpet.", nil
+	}
 	return t, "Found no existing k3s data on this machine.", nil
+}
+
+// heldData returns the k3s data in the member, as far as it can be read now.
+func (b *board) heldData(ctx context.Context) (data k3s.Data) {
+	if b.report.Leader != "" {
+		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
+	}
+	return data
 }
 
 // settingsFit reports whether switchK3s would change nothing.
