@@ -83,11 +83,15 @@ func examine(c *cli.Context) (*board, error) {
 }
 
 func (b *board) isAlone() bool {
-	cfg := b.member.Config
 	if b.report.Leader != "" {
 		return len(b.report.Members) == 1
 	}
-	return len(b.report.Members) <= 1 && len(cfg.Join) == 0 && !cfg.Discover && cfg.BootstrapExpect <= 1
+	return len(b.report.Members) <= 1 && !b.seeksOthers()
+}
+
+func (b *board) seeksOthers() bool {
+	cfg := b.member.Config
+	return len(cfg.Join) > 0 || cfg.Discover || cfg.BootstrapExpect > 1
 }
 
 func (b *board) isResumed() bool { return b.stored != nil && !b.stored.Done }

@@ -74,7 +74,7 @@ func runSetup(b *board) error {
 	}
 	p, err := makePlan(c.Context)
 	if err := cmp.Or(context.Cause(c.Context), err); err != nil { // an interrupted examination proves nothing
-		return fmt.Errorf("%w. Nothing was changed", err)
+		return fmt.Errorf("%w\nNothing was changed", err)
 	}
 	b.say("%s", p.Found)
 	for i, s := range p.Steps {

@@ -7,11 +7,15 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/printer"
 	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
 
 const seeServers = "see limpet help k3s-move/several-servers"
+
+// stayAloneLine removes the settings with which a member looks for a cluster.
+const stayAloneLine = "limpet config set --unset join --unset discover --unset bootstrap-expect --unset expect-witness"
 
 // task says what a set-up has to do.
 type task struct {
@@ -177,8 +181,12 @@ func (b *board) checkTask(ctx context.Context, t *task) error {
 			"keep this k3s, run limpet-uninstall.sh on the other members, and limpet k3s setup here; then let them " +
 			"join. To start empty, run k3s-uninstall.sh and limpet k3s setup")
 	case t.imports && !b.isAlone():
-		return fmt.Errorf("k3s has its own data in %v, and you can only import into a single-member cluster. To use "+
+		err := fmt.Errorf("k3s has its own data in %v, and you can only import into a single-member cluster. To use "+
 			"the data in limpet's cluster instead, run limpet k3s setup --no-import", t.from)
+		if len(b.report.Members) <= 1 {
+			err = fmt.Errorf("%w. If this node is to be alone, first run:\n    %s", err, printer.ForUser(stayAloneLine))
+		}
+		return err
 	case t.imports:
 		return errors.Join(b.checkOnlyServer(ctx, t.from), b.checkReplaceable(ctx))
 	case isEmpty:
@@ -271,9 +279,15 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	}
 	keys, err := b.firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
+		empty := b.node.Service.Command("stop") + " && limpet member erase --data-dir " + shell.Word(dir)
+		if b.seeksOthers() { // the emptied member would wait for them
+			empty += " && " + stayAloneLine
+		}
+		if len(b.heldData(ctx).Bootstrap) > 0 {
+			empty = "limpet k3s reset"
+		}
 		return fmt.Errorf("limpet already has data. To run k3s on that data, add --no-import. To delete it and "+
-			"import the k3s data, first run %s && limpet member erase --data-dir %s",
-			b.node.Service.Command("stop"), shell.Word(dir))
+			"import the k3s data, first run this, and then repeat the setup:\n    %s", printer.ForUser(empty))
 	}
 	b.isUnused = keys.Header.Revision <= 1
 	return nil
