@@ -8,7 +8,6 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/cli/connect"
 	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -55,10 +54,14 @@ func k3sHasData(*cli.Context, string, []string) (any, error) {
 
 // k3sUses reports whether a k3s server on this machine needs the installed member.
 func k3sUses(*cli.Context, string, []string) (any, error) {
-	m, err := connect.FindInstalledMember()
+	node, err := change.FindNode()
+	return node != nil && servesK3s(node), err
+}
+
+func servesK3s(node *change.Node) bool {
 	d := k3s.Installed()
 	d.ForLimpet = false // the machine may have a second member
-	return m != nil && d.HasServer() && d.Uses(k3s.Member{Config: &m.Config}), err
+	return d.HasServer() && d.Uses(k3s.Member{Config: &node.Config})
 }
 
 // k3sFollows reports whether a new member needs limpet k3s setup without being told: to join a k3s cluster, or to

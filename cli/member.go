@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/urfave/cli/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/sys/unix"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
@@ -186,40 +184,6 @@ func memberPromote(ctx context.Context, c *cli.Context, client *clientv3.Client)
 	return err
 }
 
-// leaveCommand asks the member itself, through the socket in its data directory, which needs no port, user or
-// certificate. With --endpoints it asks the member there.
-func leaveCommand() *cli.Command {
-	cmd := memberSubcommand("leave", "", "make a member leave the cluster permanently", memberLeave,
-		&cli.BoolFlag{Name: "unless-only", Usage: "do nothing if there is no other member"})
-	cmd.Description = "Removes the member that uses --data-dir on this machine; by default, the installed member.\n" +
-		"Run the command as root, or as the user that limpet runs as. With --endpoints, or if no\n" +
-		"member is installed, it removes the member at the first endpoint."
-	remote := cmd.Action
-	cmd.Action = func(c *cli.Context) error {
-		dir := c.String("data-dir")
-		if dir == "" && !c.IsSet("endpoints") {
-			if m, err := connect.FindInstalledMember(); err == nil && m != nil && unix.Access(filepath.Join(m.Config.DataDir, "admin.sock"), unix.W_OK) == nil {
-				dir = m.Config.DataDir
-			}
-		}
-		if dir == "" || c.IsSet("endpoints") {
-			return remote(c)
-		}
-		ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-		defer cancel()
-		err := server.AdminOf(dir).Leave(ctx)
-		if errors.Is(err, server.ErrOnlyMember) && c.Bool("unless-only") {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		_, err = fmt.Fprintln(c.App.Writer, "the member has left the cluster and stops; you can delete its data")
-		return err
-	}
-	return cmd
-}
-
 // eraseCommand removes the data of a member, for scripts that uninstall limpet.
 func eraseCommand() *cli.Command {
 	return &cli.Command{
@@ -245,30 +209,6 @@ func eraseCommand() *cli.Command {
 			return err
 		},
 	}
-}
-
-// memberLeave removes the member that answers at the first endpoint.
-func memberLeave(ctx context.Context, c *cli.Context, client *clientv3.Client) error {
-	st, err := client.Status(ctx, client.Endpoints()[0])
-	if err != nil {
-		return err
-	}
-	list, err := client.MemberList(ctx)
-	if err != nil {
-		return err
-	}
-	if len(slices.DeleteFunc(list.Members, isWitness)) == 1 {
-		if c.Bool("unless-only") {
-			return nil
-		}
-		return server.ErrOnlyMember
-	}
-	if _, err := client.MemberRemove(ctx, st.Header.MemberId); err != nil {
-		return err
-	}
-	_, err = fmt.Fprintf(c.App.Writer, "member %x has left the cluster and stops; you can delete its data\n",
-		st.Header.MemberId)
-	return err
 }
 
 // writeMembers writes a table of the members, sorted by name.

@@ -91,11 +91,13 @@ leave() {
 		return
 	fi
 	say "leaving the cluster"
+	errors=/run/$name.leave # only the last error is shown
+	trap 'rm -f "$errors"' EXIT
 	n=0
-	until said=$("$bin" member leave --data-dir "$data" --unless-only); do
+	until said=$("$bin" member leave --data-dir "$data" --unless-only 2>"$errors"); do
 		n=$((n + 1))
 		if [ $n -ge 5 ]; then
-			cannot "$name cannot leave its cluster now: try again"
+			cannot "$name cannot leave its cluster now: $(tail -n 1 "$errors" | sed 's/^limpet: //')"
 			return
 		fi
 		sleep 2
