@@ -50,6 +50,7 @@ func Run(args []string, version string) int {
 	app := newApp(version, os.Stdout)
 	program.AddFacts(app, memberFacts) // not in newApp, whose commands all get a manual page
 	witnesscli.AddAfterInstall(app)
+	app.Commands = append(app.Commands, setup.BeforeUninstallCommand())
 	return program.Run(app, args, cluster.ErrRemoved, witness.ErrRemoved)
 }
 

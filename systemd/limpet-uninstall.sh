@@ -137,7 +137,8 @@ check_witness() {
 	fi
 }
 
-if [ "$(LIMPET_CONFIG_FILE=$config "$bin" facts k3s-uses 2>/dev/null)" = true ]; then
+serves_k3s=$(LIMPET_CONFIG_FILE=$config "$bin" facts k3s-uses 2>/dev/null)
+if [ "$serves_k3s" = true ]; then
 	[ -n "$force$keep" ] || fatal "k3s on this machine uses $name. First run k3s-uninstall.sh or limpet k3s setup --undo, or use --force. Nothing was changed"
 	warn "k3s on this machine does not work without $name"
 fi
@@ -200,6 +201,9 @@ erase_member() {
 if [ -z "$keep" ]; then
 	say "removing settings and data"
 	if [ "$witness" = true ]; then erase_witness; else erase_member; fi
+	if [ "$name" = limpet ] || [ "$serves_k3s" = true ]; then
+		"$bin" before-uninstall || warn "the CATTLE_ELECTION_ variables of k3s were not removed"
+	fi
 	rm -rf "${config%/*}" "/var/lib/$name.site"
 	rm -f "/var/log/$name.log"*
 	[ -e "/var/lib/$name/limpet.json" ] || rm -f "/var/lib/$name/moved" # it says where the data went

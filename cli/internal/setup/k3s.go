@@ -101,6 +101,16 @@ func WriteK3sSettings(c *cli.Context, details io.Writer, single bool) error {
 	return writeK3sConfig(c, s, k3s.OwnFile(), single)
 }
 
+// BeforeUninstallCommand returns the hidden command with which the uninstaller removes the long election lease of
+// --single-server. It would delay each failover of a later k3s on this machine.
+func BeforeUninstallCommand() *cli.Command {
+	return &cli.Command{Name: "before-uninstall", Hidden: true, Action: func(c *cli.Context) error {
+		warnings, err := k3s.SetLeaseVariables(false)
+		printK3sProblems(c.App.ErrWriter, warnings)
+		return err
+	}}
+}
+
 // checkK3sKeepsData refuses settings that would lead the k3s on this machine from its data to an empty store. It only
 // warns with --force, and if k3s does not read the output.
 func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
