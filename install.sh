@@ -1059,6 +1059,9 @@ main() {
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"
 	begin_changes "${RESTORE_FROM:-$backup}"
+	# This file stays until a first installation has reached its last steps.
+	UNFINISHED=/etc/$NAME/installing
+	[ -z "$FIRST$RESTORE_FROM" ] || as_root touch "$UNFINISHED"
 	if [ -n "$RESTORE_FROM" ]; then
 		put_program
 		restore "$@"
@@ -1077,8 +1080,10 @@ main() {
 	as_root rm -f "/etc/$NAME/restoring"
 	start_service "$@"
 	advise warn
-	if [ -n "$WITH_K3S" ] || { [ -n "$FIRST" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
-	[ -z "$FIRST" ] || advise next
+	if [ -n "$WITH_K3S" ] || { [ -e "$UNFINISHED" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
+	[ -e "$UNFINISHED" ] || return 0
+	advise next
+	as_root rm -f "$UNFINISHED"
 }
 
 # The last line: a script that came half does nothing.

@@ -3,6 +3,7 @@ package change
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -58,6 +59,17 @@ func (c installation) waitsToJoin(r *cluster.Report) bool {
 func (c installation) hasFailedToJoin(r *cluster.Report) bool {
 	shouldJoin := c.old.BootstrapExpect <= 1 && searches(c.old)
 	return c.waitsToJoin(r) && (shouldJoin || othertoken.IsIn(r.Waiting, othertoken.Refusals...))
+}
+
+// checkAdmitted returns an error if a node of --join is proven to have another token. One that is silent may come later.
+func (c installation) checkAdmitted(r *cluster.Report) error {
+	isRefused := othertoken.IsIn(r.Waiting,
+		othertoken.Peer, othertoken.Gossip, othertoken.PlainGossip, othertoken.EncryptedGossip)
+	if len(c.old.Join) == 0 || !c.waitsToJoin(r) || !isRefused {
+		return nil
+	}
+	return errors.New("this node has not joined, since the cluster has another token. Run sudo limpet token show " +
+		"on one of its nodes, and repeat this command with that LIMPET_TOKEN")
 }
 
 func (c installation) warnOfWaiting(r *cluster.Report) {

@@ -48,7 +48,11 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 	case "finish":
 		return true, c.finishInstall(ctx)
 	case "warn":
-		c.warnOfWaiting(report(ctx, c.dataDir()))
+		r := report(ctx, c.dataDir())
+		if err := c.checkAdmitted(r); err != nil {
+			return true, err
+		}
+		c.warnOfWaiting(r)
 		c.warnOfMachine(ctx)
 		c.warnIfApart(ctx, func() *cluster.Report { return report(ctx, c.dataDir()) })
 		return true, nil
