@@ -63,13 +63,13 @@ var allowedImports = []importRule{
 		"cli/internal/change", "cli/internal/k3smove",
 		"cli/internal/witnesscli", "cli/internal/k3s", "cli/connect", "cli/serverflags", "cli/printer", "cli/cmdline",
 		"server", "server/datadir", "cluster", "internal/bugreport", "internal/damage", "internal/fileutil",
-		"internal/finding", "internal/member/settings",
+		"internal/finding", "internal/member/settings", "internal/plural", "cli/internal/program",
 	}},
 	{"cli/internal/k3smove", []string{
 		"archive", "internal/finding", "migrate", "textfile",
 		"cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
 		"cli/printer", "cluster", "safefile", "server", "server/datadir", "cli/internal/lazy",
-		"cli/internal/setup",
+		"cli/internal/setup", "internal/plural",
 	}},
 	{"cli/internal/setup", []string{
 		"cli/internal/change", "internal/member/settings", "cli/internal/recoverykey",

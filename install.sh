@@ -17,7 +17,7 @@ Installs limpet as a service, or upgrades it. Run it as root, or as a user with 
   sh install.sh [flags of limpet server]
 
   sh install.sh                           one node, or the first of several
-  sh install.sh --k3s                     the same, then limpet k3s setup (asks first on a terminal)
+  sh install.sh --k3s                     the same, then limpet k3s setup (asks before it stops k3s)
   sh install.sh --bootstrap-expect 3      the first of three that start together; add --k3s for k3s
   LIMPET_TOKEN=... sh install.sh --join board1      one more node
   sh install.sh --backup /mnt/nas/limpet            with a continuous backup
@@ -40,6 +40,7 @@ service can read, and the URL of --notify-url into /etc/limpet/notify-url. If th
 not become ready with new settings, they are rolled back. A new --data-dir moves the data.
 
   --dry-run                     check the settings, print what would change, and change nothing
+  --verbose                     print all details on a terminal, as in a pipe
   --force                       accept another token, a --data-dir without this member's data, or
                                 --restore-from while the cluster runs on other machines
   --user-id ID                  the ID for the service's new user; nodes that share a backup
@@ -86,6 +87,7 @@ EOT
 }
 
 info() { echo "[INFO]  $*"; }
+detail() { [ -n "$BRIEF" ] || info "$@"; }
 warn() { echo "[WARN]  $*" >&2; }
 fatal() {
 	echo "[ERROR] $*" >&2
@@ -327,7 +329,7 @@ download() {
 	fetch "$MIRROR/$version/$BUILD.sha256" "$TMP/sum"
 	want=$(cut -d ' ' -f 1 "$TMP/sum")
 	if [ -f "$BIN" ] && [ "$(hash_of "$BIN")" = "$want" ]; then
-		info "limpet $version is already in $BIN_DIR"
+		detail "limpet $version is already in $BIN_DIR"
 		return 0
 	fi
 	info "downloading limpet $version for $ARCH"
@@ -349,7 +351,7 @@ get_program() {
 		command -v make >/dev/null 2>&1 || fatal "building a checkout needs make, which is not installed"
 		make -s -C "$CHECKOUT" "$TARGET" BINARY="$TMP/limpet" || fatal "limpet could not be built in $CHECKOUT"
 	elif [ -n "$BESIDE" ]; then
-		info "using $BESIDE"
+		detail "using $BESIDE"
 		[ -z "$CHECKOUT" ] || warn "go is not on the PATH of $(id -un), so that binary was not rebuilt"
 		cp "$BESIDE" "$TMP/limpet"
 	elif [ -n "$CHECKOUT" ] && [ -z "$MIRROR" ]; then
@@ -427,7 +429,7 @@ put_link() {
 		return 0 # the name is taken
 	fi
 	as_root ln -sf "$BIN" "$link"
-	info "linked etcdctl to limpet: $link"
+	detail "linked etcdctl to limpet: $link"
 }
 
 # --- facts ----------------------------------------------------------------------
@@ -469,13 +471,13 @@ make_user() {
 	! grep -q "^$SERVICE_USER:" /etc/group || group="-g $SERVICE_USER"
 	if id "$SERVICE_USER" >/dev/null 2>&1; then
 		[ "$group" = --user-group ] || return 0
-		info "creating the group $SERVICE_USER"
+		detail "creating the group $SERVICE_USER"
 		if command -v groupadd >/dev/null 2>&1; then as_root groupadd --system "$SERVICE_USER"; else as_root addgroup -S "$SERVICE_USER"; fi ||
 			fatal "the group $SERVICE_USER cannot be created"
 		return 0
 	fi
 	uid=$(backup_owner "$1")
-	info "creating the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
+	detail "creating the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
 	# Boards with the same ID can share the folder of a backup.
 	wanted=${USER_ID:-${WITH_K3S:+800}}
 	if ! cut -d : -f 3 /etc/passwd | grep -q -x "$wanted"; then
@@ -522,7 +524,8 @@ in_step() {
 	variables | as_root sh -c 'eval "$(cat)"; exec env "$@"' sh INSTALL_LIMPET_STARTS=true "INSTALL_LIMPET_STEP=$step" \
 		"INSTALL_LIMPET_INIT=$INIT" "INSTALL_LIMPET_IMAGE=$IMAGE" "INSTALL_LIMPET_RESTORE_FROM=$TO_RESTORE" \
 		"INSTALL_LIMPET_SUDO_USER=${SUDO_USER:-}" "INSTALL_LIMPET_DROPPED_TOKEN=$DROPPED_TOKEN" "INSTALL_LIMPET_K3S=$WITH_K3S" \
-		"INSTALL_LIMPET_FORCE_MEMORY=$FORCE_MEMORY" "INSTALL_LIMPET_SYSTEMD_DIR=$UNIT_DIR" "${NEW:-$BIN}" "$@"
+		"INSTALL_LIMPET_FORCE_MEMORY=$FORCE_MEMORY" "INSTALL_LIMPET_SYSTEMD_DIR=$UNIT_DIR" \
+		"INSTALL_LIMPET_BRIEF=$BRIEF" "${NEW:-$BIN}" "$@"
 }
 
 set_config() { in_step set config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"; }
@@ -532,7 +535,7 @@ apply_stored() {
 	step=$1
 	shift
 	as_root env -i "PATH=$PATH" INSTALL_LIMPET_STARTS=true "INSTALL_LIMPET_STEP=$step" "INSTALL_LIMPET_SYSTEMD_DIR=$UNIT_DIR" \
-		"$BIN" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
+		"INSTALL_LIMPET_BRIEF=$BRIEF" "$BIN" config set --file "$CONFIG" --token-owner "$SERVICE_USER" "$@"
 }
 
 # end_dry_run ends a run with --dry-run. Its arguments are the flags of limpet server.
@@ -564,6 +567,7 @@ put_settings() {
 		return 0
 	fi
 	set_config "$@" >"$TMP/settings" || fatal "invalid settings; the service was not changed"
+	if [ -n "$BRIEF" ] && [ -n "$FIRST" ]; then return 0; fi
 	if [ -z "$same" ]; then
 		info "settings in $CONFIG:"
 		sed 's/^/          /' "$TMP/settings"
@@ -837,9 +841,12 @@ prepare_k3s() {
 
 # set_up_k3s passes K3S_TOKEN in a file in memory: sudo drops variables, and the standard input is for the question.
 set_up_k3s() {
+	# The setup leaves its next command in this file, so that advise can print it last.
+	if [ -n "$BRIEF" ] && [ -e "$UNFINISHED" ]; then K3S_NEXT=$LOCK/k3s-next; fi
 	printf %s "${K3S_TOKEN:-}" | as_root sh -c "umask 077; cat >$LOCK/k3s-token"
 	set -- as_root env "LIMPET_CONFIG_FILE=$CONFIG" "K3S_TOKEN_FILE=${K3S_TOKEN_FILE:-$LOCK/k3s-token}" \
-		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "$BIN" k3s setup
+		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_BRIEF=$BRIEF" "INSTALL_LIMPET_K3S_NEXT=$K3S_NEXT" \
+		"$BIN" k3s setup
 	if [ -z "$WITH_K3S" ]; then
 		"$@" --yes </dev/null || warn "k3s was not set up. To try again: sudo limpet k3s setup"
 	elif [ -t 0 ]; then
@@ -861,7 +868,7 @@ advise() {
 	limpet=limpet sudo='' terminal='' pipe='' script='sh install.sh'
 	[ "$(command -v limpet 2>/dev/null)" = "$BIN" ] || limpet=$BIN
 	[ "$NAME" = limpet ] || limpet="LIMPET_CONFIG_FILE=$CONFIG $limpet"
-	[ "$OWN_UID" -eq 0 ] || sudo='sudo '
+	if [ "$OWN_UID" -ne 0 ] || [ -n "${BRIEF:+${SUDO_USER:-}}" ]; then sudo='sudo '; fi
 	[ ! -t 1 ] || terminal=true
 	if [ "${0%install.sh}" = "$0" ]; then
 		get='curl -sSfL' script='sh -s -'
@@ -871,7 +878,8 @@ advise() {
 	as_root env -i "PATH=$PATH" "INSTALL_LIMPET_STEP=$1" "INSTALL_LIMPET_STARTED=$STARTED" "INSTALL_LIMPET_K3S=$WITH_K3S" \
 		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_COMMAND=$limpet" "INSTALL_LIMPET_SUDO=$sudo" \
 		"INSTALL_LIMPET_TERMINAL=$terminal" "INSTALL_LIMPET_PIPE=$pipe" "INSTALL_LIMPET_SCRIPT=$script" \
-		"INSTALL_LIMPET_FIRST=$FIRST" "$BIN" config set --file "$CONFIG"
+		"INSTALL_LIMPET_FIRST=$FIRST" "INSTALL_LIMPET_BRIEF=$BRIEF" "INSTALL_LIMPET_K3S_NEXT=$K3S_NEXT" \
+		"$BIN" config set --file "$CONFIG"
 }
 
 # --- a witness ------------------------------------------------------------------
@@ -946,6 +954,7 @@ put_witness_settings() {
 	[ -z "$INVITE" ] || copy_file "$TMP/invite" "/etc/$NAME/invite" 600 "$SERVICE_USER"
 	! cmp -s "$TMP/witness.env" "$CONFIG" || return 0
 	copy_file "$TMP/witness.env" "$CONFIG" 644
+	if [ -n "$BRIEF" ] && [ -n "$FIRST" ]; then return 0; fi
 	info "settings in $CONFIG:"
 	sed -e '/^#/d' -e 's/^/          /' "$CONFIG"
 }
@@ -1002,9 +1011,10 @@ main() {
 			return 0
 			;;
 		esac
-		ARGUMENTS="$ARGUMENTS $(quoted "$word")"
+		[ "$word" = --verbose ] || ARGUMENTS="$ARGUMENTS $(quoted "$word")"
 	done
-	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' DROPPED_TOKEN=''
+	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' DROPPED_TOKEN='' BRIEF='' K3S_NEXT=''
+	[ ! -t 1 ] || BRIEF=true
 	RESTORE_FROM='' RESTORE_FLAGS='' TO_RESTORE=''
 	SKIP_ENABLE=$(switch SKIP_ENABLE)
 	SKIP_START=$(switch SKIP_START)
@@ -1035,6 +1045,7 @@ main() {
 		--witness=* | --user-id=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
 		--witness | --user-id | --restore-* | --recovery-key-file) flag=$word ;;
 		--k3s) WITH_K3S=true ;;
+		--verbose) BRIEF='' ;;
 		*) set -- "$@" "$word" ;;
 		esac
 	done

@@ -63,7 +63,8 @@ func (t Table) Print(w io.Writer, cut ...int) error {
 const wrapIndent = "  "
 
 // Wrapped writes text. On a terminal, it breaks lines at spaces so that they fit ScreenWidth. It never breaks a
-// word, or a command in backquotes, so that these can be copied.
+// word, or a command in backquotes, so that these can be copied. A terminal does not get the backquotes, which a shell
+// would interpret, and a command at the end of a line gets a line of its own.
 func Wrapped(w io.Writer, text string) error {
 	if f, ok := w.(*os.File); ok && IsTerminal(f) {
 		lines := strings.Split(text, "\n")
@@ -85,11 +86,24 @@ func wrapLine(line string) string {
 			words = append(words, word)
 		}
 	}
-	done, current := "", words[0]
-	for _, word := range words[1:] {
-		if longer := current + " " + word; utf8.RuneCountInString(longer) <= ScreenWidth {
-			current = longer
-		} else {
+	done, current := "", ""
+	for i, word := range words {
+		endsLine := false
+		if end := strings.LastIndex(word, "`"); end > 0 && word[0] == '`' {
+			command, rest := word[1:end], word[end+1:]
+			endsLine = i == len(words)-1 && strings.TrimSuffix(rest, ".") == ""
+			word = command + rest
+			if endsLine {
+				word = command
+			}
+		}
+		fits := !endsLine && utf8.RuneCountInString(current+" "+word) <= ScreenWidth
+		switch {
+		case i == 0:
+			current = word
+		case fits || strings.TrimSpace(current) == "":
+			current += " " + word
+		default:
 			done, current = done+current+"\n", wrapIndent+word
 		}
 	}

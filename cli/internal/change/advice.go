@@ -129,13 +129,26 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	name, limpet := c.serviceName(), installer("COMMAND")
 	text, _ := os.ReadFile(cmp.Or(c.old.TokenFile, filepath.Join(c.dataDir(), "token")))
 	token, _, _ := strings.Cut(string(text), "\n")
-	if token != "" && !c.hasFailedToJoin(r) {
+	// A brief output ends with the command to type next. For a founder, that is the one for the next node.
+	ofK3s, _ := os.ReadFile(installer("K3S_NEXT")) // only a brief limpet k3s setup writes it
+	mayGrow := token != "" && !c.hasFailedToJoin(r)
+	needsFounders := c.old.BootstrapExpect > 1 && c.waitsToJoin(r) && r.Waiting != finding.WaitsForForming
+	if isBrief() && mayGrow && needsFounders && len(r.Members) < c.old.BootstrapExpect {
+		_, _ = c.out.Write(ofK3s)
 		c.printNextBoard(r, token)
-		if !slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.IsWitness() }) {
-			c.printNextWitness()
-		}
+		return
+	}
+	if hasMoved := len(ofK3s) > 0 && k3s.Installed().HasServer(); mayGrow && !hasMoved { // see limpet k3s add-node
+		c.printNextBoard(r, token)
+	}
+	if mayGrow && !slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.IsWitness() }) {
+		c.printNextWitness()
 	}
 	switch {
+	case len(ofK3s) > 0:
+		_, _ = c.out.Write(ofK3s)
+	case isBrief() && installer("STARTED") != "":
+		c.info("Next, check this node:\n    %s%s doctor", installer("SUDO"), limpet)
 	case installer("STARTED") == "":
 		c.info("%s is installed, but was not started", name)
 		if token != "" {
@@ -160,7 +173,9 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 	case r.Waiting == finding.WaitsForForming:
 		return
 	case expectsOthers && len(r.Members) >= boards:
-		c.info("The cluster has %d members, and needs no more nodes.", len(r.Members))
+		if !isBrief() {
+			c.info("The cluster has %d members, and needs no more nodes.", len(r.Members))
+		}
 		return
 	case r.Cluster != "" && r.Leader == "" && len(r.Members) > 1:
 		c.info("The cluster has no quorum, so no node can join. Start its other members, " +

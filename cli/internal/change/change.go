@@ -15,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/internal/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/fileutil"
 	"limpet/internal/shell"
@@ -116,8 +117,15 @@ func (c *Change) beside(name string) string {
 }
 
 func (c *Change) say(format string, args ...any) {
-	_, _ = fmt.Fprintln(c.out, shell.Filter(fmt.Sprintf(format, args...)))
+	text := shell.Filter(fmt.Sprintf(format, args...))
+	if isBrief() {
+		text = program.WithoutEmptyLines(text)
+	}
+	_, _ = fmt.Fprintln(c.out, text)
 }
+
+// isBrief reports whether install.sh calls, and omits details.
+func isBrief() bool { return installer("BRIEF") != "" }
 
 func (c *Change) warn(format string, args ...any) {
 	_, _ = fmt.Fprintf(c.warnings, "limpet: warning: "+format+"\n", args...)

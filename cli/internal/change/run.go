@@ -154,7 +154,9 @@ func (r *run) move(ctx context.Context, from, to string, commit func() error) (e
 
 func (r *run) restart(ctx context.Context, mayWait bool) error {
 	r.hasStopped = true
-	r.say("starting %s", r.Service.Name)
+	if !isBrief() {
+		r.say("starting %s", r.Service.Name)
+	}
 	waiting, err := r.Service.restart(ctx, mayWait)
 	if err == nil && waiting != "" {
 		r.say("%s is running, but not ready yet: it is waiting %s", r.Service.Name, waiting)

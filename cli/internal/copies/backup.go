@@ -121,7 +121,7 @@ func listBackup(c *cli.Context) error {
 			if i > 0 {
 				_, _ = fmt.Fprintln(c.App.Writer)
 			}
-			printSummary(c.App.Writer, s.Summary)
+			printSummary(c, c.App.Writer, s.Summary)
 			if err := printGenerations(c.App.Writer, s.Generations); err != nil {
 				return err
 			}

@@ -61,7 +61,7 @@ func backupEnableCommand() *cli.Command {
 			&cli.StringFlag{Name: "backup-include", Usage: "extra files and directories to back up, comma-separated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member that runs without a service"},
-			cmdline.TempFlag(), printer.OutputFlag(),
+			cmdline.TempFlag(), program.VerboseFlag(), printer.OutputFlag(),
 		}, serverflags.S3KeyFlags()...),
 		Action: withArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
 			if args[0] == "" {
@@ -144,7 +144,7 @@ func (e *backupEnabler) run() error {
 		return fmt.Errorf("the backup is set up, but not verified: %w. Keep the recovery key, "+
 			"and run this command again with --recovery-key-file", err)
 	}
-	printFact(e.out, "files", "%d from this node", len(e.files.Files("/")))
+	printFact(program.Details(e.c, e.out), "files", "%d from this node", len(e.files.Files("/")))
 	proof.printChecks(e.out)
 	if from := k3s.Installed().Source(k3s.Member{Config: &e.old}); from.Kind != "" {
 		printFact(e.out, "warning", "this backup lacks k3s's data, which is in %v; limpet k3s setup migrates it", from)
@@ -217,7 +217,8 @@ func (e *backupEnabler) needsNoFlags() bool {
 
 // begin reads the settings, and asks the cluster for those that it remembers.
 func (e *backupEnabler) begin() (err error) {
-	if e.change, err = change.Begin(change.InstalledFile(), e.out, e.c.App.ErrWriter); err != nil {
+	e.change, err = change.Begin(change.InstalledFile(), program.Details(e.c, e.out), e.c.App.ErrWriter)
+	if err != nil {
 		return err
 	}
 	if e.old, err = backupplace.InstalledConfig(); err != nil {

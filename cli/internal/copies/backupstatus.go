@@ -14,6 +14,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/plural"
@@ -96,7 +97,7 @@ func showBackupStatus(c *cli.Context) error {
 		text.WriteString(printer.Printable(warning) + "\n")
 	}
 	if st.Contents != nil {
-		printSummary(&text, *st.Contents)
+		printSummary(c, &text, *st.Contents)
 		if n := st.Contents.Unlisted; n > 0 {
 			printFact(&text, "older", "%s more; limpet backup list shows all", plural.Count(n, "generation"))
 		}
@@ -135,7 +136,11 @@ func printFact(w io.Writer, name, format string, args ...any) {
 	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, shell.Filter(fmt.Sprintf(format, args...)))
 }
 
-func printSummary(w io.Writer, s archive.Summary) {
+func printSummary(c *cli.Context, w io.Writer, s archive.Summary) {
+	// The first upload has the history from before the backup began. That is no outage, and a restore there warns.
+	if len(s.Gaps) > 0 && s.Gaps[0].From == s.Ranges[0].From && s.Gaps[0].FromTime.IsZero() && program.IsBrief(c) {
+		s.Gaps = s.Gaps[1:]
+	}
 	encryption := "not encrypted"
 	if s.PlainUntil > 0 {
 		encryption = fmt.Sprintf("encrypted only after revision %d", s.PlainUntil)

@@ -57,7 +57,7 @@ func verifyBackup(c *cli.Context) error {
 			return errors.Join(printer.JSON(c.App.Writer, list), failed)
 		}
 		for _, s := range list.Clusters {
-			printSummary(c.App.Writer, s.Summary)
+			printSummary(c, c.App.Writer, s.Summary)
 			for _, path := range s.Files {
 				printFact(c.App.Writer, "file", "%s", printer.Printable(path))
 			}

@@ -248,6 +248,10 @@ func printImport(w io.Writer, r importReport, output string) error {
 	if output == "json" {
 		return printer.JSON(w, r)
 	}
+	if os.Getenv("INSTALL_LIMPET_BRIEF") != "" { // limpet k3s setup reports the success
+		printRevisionNotes(w, r.Summary.Notes, r.RevisionWarnings)
+		return nil
+	}
 	_, _ = fmt.Fprintf(w, "%s: %s", r.Source, summaryText(r.Summary))
 	if r.DryRun {
 		_, err := fmt.Fprintln(w, "nothing was written (--dry-run)")

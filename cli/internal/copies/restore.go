@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -73,7 +74,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			&cli.StringFlag{Name: "files", Usage: "also restore these `PATHS` of --backup-include, comma-separated; " +
 				"without --data-dir, restore only these files and no data"},
 			recoverykey.Flag(),
-			program.YesFlag(),
+			program.YesFlag(), program.VerboseFlag(),
 			&cli.BoolFlag{Name: "force", Usage: "restore even if the cluster still runs on other machines"},
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner",
@@ -238,6 +239,10 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 	if r.result.Restored == nil {
 		return nil
 	}
+	if os.Getenv("INSTALL_LIMPET_BRIEF") != "" { // install.sh starts the member, and says what comes next
+		printRevisionNotes(r.c.App.Writer, r.result.Notes, r.result.Warnings)
+		return nil
+	}
 	return printRestored(r.c.App.Writer, r.cfg, *r.result.Restored, r.board != nil)
 }
 
@@ -338,8 +343,12 @@ func (r *backupRestore) print(w io.Writer, verb string) {
 				m.Newest)
 		}
 	}
+	details := program.Details(r.c, w)
+	if n := len(r.result.Files); n > 0 && program.IsBrief(r.c) {
+		_, _ = fmt.Fprintf(w, "restored %s\n", plural.Count(n, "file"))
+	}
 	for _, path := range r.result.Files {
-		_, _ = fmt.Fprintf(w, "restored %s\n", printer.Printable(path))
+		_, _ = fmt.Fprintf(details, "restored %s\n", printer.Printable(path))
 	}
 	for _, path := range r.result.MissingFiles {
 		_, _ = fmt.Fprintf(w, "warning: the backup does not have %s\n", path)
@@ -350,5 +359,5 @@ func (r *backupRestore) print(w io.Writer, verb string) {
 	for _, path := range r.result.OtherFiles {
 		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(path))
 	}
-	r.result.printSettings(w)
+	r.result.printSettings(w, details)
 }

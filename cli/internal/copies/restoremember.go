@@ -224,15 +224,15 @@ func certificateKey(data []byte) []byte {
 	return cert.RawSubjectPublicKeyInfo
 }
 
-func (r *restoreResult) printSettings(w io.Writer) {
+func (r *restoreResult) printSettings(w, details io.Writer) {
 	if r.Config != nil {
 		of := ""
 		if r.Member != "" {
 			of = " of " + printer.Printable(r.Member)
 		}
-		_, _ = fmt.Fprintf(w, "the settings%s are in %s:\n", of, r.Config.File)
+		_, _ = fmt.Fprintf(details, "the settings%s are in %s:\n", of, r.Config.File)
 		for _, change := range r.Config.Changes {
-			_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(change))
+			_, _ = fmt.Fprintf(details, "  %s\n", printer.Printable(change))
 		}
 	}
 	for _, text := range r.SettingsNotes {

@@ -10,8 +10,10 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
+	"limpet/internal/plural"
 )
 
 // Command returns limpet doctor.
@@ -28,7 +30,7 @@ func Command(version string) *cli.Command {
 			"For a bug report, collect versions, settings, logs and metrics from all members. The file\n" +
 			"has names and addresses of machines, but no secrets, keys or values:\n\n" +
 			"    sudo limpet doctor --report report.json",
-		Flags: append(connect.ClientFlags(5*time.Second), printer.OutputFlag(), &cli.StringFlag{
+		Flags: append(connect.ClientFlags(5*time.Second), printer.OutputFlag(), program.VerboseFlag(), &cli.StringFlag{
 			Name: "report", Aliases: []string{"out"},
 			Usage:     "write the data for a bug report to this new file; - prints it instead of the findings",
 			TakesFile: true,
@@ -51,7 +53,7 @@ func run(c *cli.Context, version string) error {
 	case c.String("output") == "json":
 		err = printer.JSON(c.App.Writer, e.result())
 	default:
-		err = e.result().Print(c.App.Writer)
+		err = e.result().Print(c.App.Writer, program.IsBrief(c))
 	}
 	if err == nil && file != "" {
 		err = e.writeReport(file)
@@ -70,8 +72,9 @@ type Result struct {
 	Findings finding.List  `json:"findings"`
 }
 
-// Print writes the verdict and the findings, which must be sorted, as text.
-func (r Result) Print(w io.Writer) error {
+// Print writes the verdict and the findings, which must be sorted, as text. If isBrief is set, it only counts the
+// checks that have passed.
+func (r Result) Print(w io.Writer, isBrief bool) error {
 	var text strings.Builder
 	line := func(format, value string) {
 		if value != "" {
@@ -85,7 +88,12 @@ func (r Result) Print(w io.Writer) error {
 		line("  %s", f.Remedy)
 		line("  `%s`", printer.ForUser(f.Command))
 	}
-	for i, f := range r.Findings[len(problems):] { // the list is sorted
+	passed := r.Findings[len(problems):] // the list is sorted
+	if isBrief && len(passed) > 0 {
+		line("\n%s passed; --verbose lists them.", plural.Count(len(passed), "check"))
+		passed = nil
+	}
+	for i, f := range passed {
 		if i == 0 {
 			text.WriteString("\n")
 		}

@@ -38,7 +38,7 @@ func diagnose(t *testing.T, r *cluster.Report) (string, finding.List) {
 	e := new(examination)
 	e.useReport(r)
 	var printed strings.Builder
-	membertest.Must(t, e.result().Print(&printed))
+	membertest.Must(t, e.result().Print(&printed, false))
 	return strings.ReplaceAll(printed.String(), "sudo limpet", "limpet"), e.findings // the test may run with sudo
 }
 

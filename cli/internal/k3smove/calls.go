@@ -22,6 +22,7 @@ import (
 
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/internal/platform"
 	"limpet/safefile"
 )
@@ -61,10 +62,13 @@ func output(ctx context.Context, program string, args ...string) (string, error)
 
 // runLimpet runs a command of this program that copies all data, and prints its own progress and errors. If that runs
 // out of memory, this process can still roll back.
-func runLimpet(ctx context.Context, out io.Writer, args ...string) error {
+func (b *board) runLimpet(ctx context.Context, out io.Writer, args ...string) error {
 	cmd := command(ctx, thisProgram, args...)
 	cmd.Env = append(cmd.Env, "INSTALL_LIMPET_STARTS=true") // so it does not say how to start the member
-	var result bytes.Buffer                                 // out may be a terminal that has closed
+	if program.IsBrief(b.c) {
+		cmd.Env = append(cmd.Env, "INSTALL_LIMPET_BRIEF=true")
+	}
+	var result bytes.Buffer // out may be a terminal that has closed
 	cmd.Stdout, cmd.Stderr = &result, os.Stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("limpet %s failed: %w", args[0], err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -38,7 +39,7 @@ func Command() *cli.Command {
 				"because limpet already has it from limpet import or from another node"},
 			&cli.DurationFlag{Name: "timeout", Value: 5 * time.Minute,
 				Usage: "how long to wait for k3s to become ready; the default grows by one second for each MB of data"},
-			printer.OutputFlag(),
+			program.VerboseFlag(), printer.OutputFlag(),
 		},
 		Action: asChange(runSetup),
 	}, addNodeCommand(), resetCommand()}}
@@ -58,6 +59,7 @@ type plan struct {
 	Done  bool     `json:"done"`
 
 	keepsServices bool // so there is nothing to roll back
+	onlyWrites    bool // it stops, moves and deletes nothing, so it needs no confirmation
 }
 
 func (p *plan) addIf(isNeeded bool, text string, do func(context.Context) error) {
@@ -76,9 +78,13 @@ func runSetup(b *board) error {
 	if err := cmp.Or(context.Cause(c.Context), err); err != nil { // an interrupted examination proves nothing
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
-	b.say("%s", p.Found)
-	for i, s := range p.Steps {
-		b.say("  %d. %s", i+1, s.Text)
+	// Without a question, a person only needs the next command. A node with k3s may have none.
+	isRoutine := p.onlyWrites && !b.store.IsAgent() && !c.Bool("dry-run")
+	if !isRoutine || !program.IsBrief(c) {
+		b.say("%s", p.Found)
+		for i, s := range p.Steps {
+			b.say("  %d. %s", i+1, s.Text)
+		}
 	}
 	switch {
 	case len(p.Steps) == 0:
@@ -86,8 +92,10 @@ func runSetup(b *board) error {
 	case c.Bool("dry-run"):
 		b.say("Nothing was changed (--dry-run).")
 	default:
-		if err := program.Confirm(c, ""); err != nil {
-			return err
+		if !p.onlyWrites {
+			if err := program.Confirm(c, ""); err != nil {
+				return err
+			}
 		}
 		if err := apply(c.Context, p); err != nil {
 			return err
@@ -102,12 +110,23 @@ func runSetup(b *board) error {
 		p.Next = append(p.Next, next...)
 	}
 	if p.Done && len(p.Next) > 0 {
-		b.say("%s", strings.Join(p.Next, "\n"))
+		b.sayNext(strings.Join(p.Next, "\n"))
 	}
 	if c.String("output") == "json" {
 		return printer.JSON(c.App.Writer, p)
 	}
 	return nil
+}
+
+// sayNext leaves the text to install.sh if that has more to print before it.
+func (b *board) sayNext(text string) {
+	if program.IsBrief(b.c) {
+		text = program.WithoutEmptyLines(text)
+	}
+	file := os.Getenv("INSTALL_LIMPET_K3S_NEXT")
+	if file == "" || os.WriteFile(file, []byte(shell.Filter(text)+"\n"), 0o600) != nil {
+		b.say("%s", text)
+	}
 }
 
 func (b *board) say(format string, args ...any) {
@@ -124,7 +143,9 @@ func (b *board) follow(ctx context.Context, p plan) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		b.say("[%d/%d] %s", i+1, len(p.Steps), s.Text)
+		if !program.IsBrief(b.c) { // slow steps show their progress
+			b.say("[%d/%d] %s", i+1, len(p.Steps), s.Text)
+		}
 		if err := s.do(ctx); err != nil {
 			return fmt.Errorf("could not %s: %w", s.Text, err)
 		}

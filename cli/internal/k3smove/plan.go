@@ -37,7 +37,7 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	}
 	const release = "remove the etcd role from the nodes"
 	if t.isSetUp {
-		p.keepsServices = true
+		p.keepsServices, p.onlyWrites = true, !b.hasK3s
 		p.addIf(t.releases, release, b.releaseNodes)
 		return p, nil
 	}
@@ -49,6 +49,7 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	p.addIf(t.imports, "copy the data into limpet, and verify the copy",
 		func(ctx context.Context) error { return b.importData(ctx, t.settings) })
 	restarts := len(t.settings) > 0 || t.imports || b.isResumed() || !b.member.Running
+	p.onlyWrites = !b.hasK3s && !restarts
 	start := "start limpet with mutual TLS, so that only root and k3s can connect"
 	if b.hasOpenPeerPort() {
 		start = "start limpet with mutual TLS on its client port"

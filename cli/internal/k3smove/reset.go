@@ -65,7 +65,7 @@ func runReset(b *board) error {
 	if _, err := b.readUnusedData(); err != nil { // the user may have taken a long time
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
-	result, err := saveAndDelete(b.c.Context, data)
+	result, err := b.saveAndDelete(b.c.Context, data)
 	if err != nil {
 		return err
 	}
@@ -99,13 +99,13 @@ func (b *board) readUnusedData() (k3s.Data, error) {
 }
 
 // saveAndDelete deletes all k3s data in one transaction, and only if the snapshot has all of it.
-func saveAndDelete(ctx context.Context, data k3s.Data) (result resetResult, _ error) {
+func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetResult, _ error) {
 	var printed bytes.Buffer
 	var snapshot struct {
 		Location string
 		Revision int64
 	}
-	err := runLimpet(ctx, &printed, "snapshot", "save", "--snapshot-name=before-k3s-reset", "--output=json")
+	err := b.runLimpet(ctx, &printed, "snapshot", "save", "--snapshot-name=before-k3s-reset", "--output=json")
 	if err == nil {
 		err = json.Unmarshal(printed.Bytes(), &snapshot)
 	}

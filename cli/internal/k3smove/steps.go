@@ -12,6 +12,7 @@ import (
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -22,7 +23,10 @@ import (
 // name would be taken for the current data, by a backup job or a later import.
 const movedSuffix = ".before-limpet"
 
-func stopK3s(ctx context.Context) error { return change.Control(ctx, "k3s", "stop") }
+func stopK3s(ctx context.Context) error {
+	defer printer.NewProgressLine("stopping k3s").Clear()
+	return change.Control(ctx, "k3s", "stop")
+}
 
 // importData stores the settings that close the port first: after a power cut, a user may start the member by hand.
 func (b *board) importData(ctx context.Context, settings map[string]string) error {
@@ -54,7 +58,7 @@ func (b *board) importData(ctx context.Context, settings map[string]string) erro
 		"import", source[0], "--data-dir", cfg.DataDir, "--wal-dir", cfg.WALDir, "--token-file", cfg.TokenFile,
 		"--name", cfg.Name, "--replaces", b.before.Backup,
 	}
-	if err := runLimpet(ctx, b.out, append(args, source[1:]...)...); err != nil {
+	if err := b.runLimpet(ctx, b.out, append(args, source[1:]...)...); err != nil {
 		return err
 	}
 	return b.checkEtcdStands(ctx)
@@ -89,7 +93,7 @@ func (b *board) emptyMember(ctx context.Context) error {
 
 // configure changes the member's settings. An empty value means the default.
 func (b *board) configure(ctx context.Context, settings map[string]string, restart bool) error {
-	ch, err := change.Begin(b.file, b.out, b.c.App.ErrWriter)
+	ch, err := change.Begin(b.file, program.Details(b.c, b.out), b.c.App.ErrWriter)
 	if err != nil {
 		return err
 	}
@@ -144,7 +148,7 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 	if err != nil {
 		return err
 	}
-	err = setup.WriteK3sSettings(b.c, b.c.App.ErrWriter, single)
+	err = setup.WriteK3sSettings(b.c, program.Details(b.c, b.c.App.ErrWriter), single)
 	if err == nil {
 		err = syncDisk(k3s.OwnFile()) // with its new folders
 	}
