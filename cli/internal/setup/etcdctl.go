@@ -39,6 +39,10 @@ func EtcdctlCommand() *cli.Command {
 // RunEtcdctl runs etcd's client. Unless args or variables name another member, it uses the installed one. If
 // etcdctl fails, it ends the process itself, with its own exit codes.
 func RunEtcdctl(args []string) int {
+	args, ok := checkClusterEndpoints(args)
+	if !ok {
+		return 1
+	}
 	args, err := addMemberFlags(args)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "limpet: %v\n", err)
@@ -166,11 +170,12 @@ func etcdctlTree() *cobra.Command {
 		global.Bool(name, false, "")
 	}
 	for _, name := range []string{
-		"auth-jwt-token", "cacert", "cert", "command-timeout", "dial-timeout", "discovery-srv-name", "endpoints", "keepalive-time",
+		"auth-jwt-token", "cacert", "cert", "command-timeout", "dial-timeout", "discovery-srv-name", "keepalive-time",
 		"keepalive-timeout", "key", "max-recv-bytes", "max-request-bytes", "password", "user",
 	} {
 		global.String(name, "", "")
 	}
+	global.StringSlice("endpoints", nil, "")
 	global.StringP("discovery-srv", "d", "", "")
 	global.StringP("write-out", "w", "", "")
 	root.AddCommand(
