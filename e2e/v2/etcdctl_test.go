@@ -17,6 +17,8 @@ import (
 type etcdctlCommand struct {
 	args  string // separated by spaces outside single quotes, in neutral names and IDs
 	input string
+
+	isBuiltIn bool // run limpet etcdctl instead
 }
 
 // etcdctlResult is the exit code and output of a command.
@@ -41,8 +43,12 @@ func (c etcdctlCommand) run(t *testing.T, at *side.Target) etcdctlResult {
 		}
 		args = append(args, at.Names.RealText(arg))
 	}
+	program := proc.Etcdctl35
+	if c.isBuiltIn {
+		program, args = proc.Limpet, append([]string{"etcdctl"}, args...)
+	}
 	result := proc.Command{
-		Path: proc.Binary(t, proc.Etcdctl35), Args: args, Env: []string{"ETCDCTL_API=2"}, Dir: t.TempDir(),
+		Path: proc.Binary(t, program), Args: args, Env: []string{"ETCDCTL_API=2"}, Dir: t.TempDir(),
 		Setup: func(cmd *exec.Cmd) { cmd.Stdin = strings.NewReader(c.input) },
 	}.Run(t)
 	return etcdctlResult{result.Code, normalizeOutput(at.Names.NeutralText(result.Stdout)), normalizeOutput(at.Names.NeutralText(result.Stderr))}
@@ -116,6 +122,7 @@ func TestEtcdctl(t *testing.T) {
 	for _, part := range ctlScripts {
 		t.Run(part.name, func(t *testing.T) { b.withT(t).etcdctlScript(part.script) })
 	}
+	t.Run("built-in", func(t *testing.T) { ctlBuiltIn(b.withT(t)) })
 	t.Run("watch", func(t *testing.T) { ctlWatch(b.withT(t)) })
 	t.Run("members", func(t *testing.T) { ctlMembers(b.withT(t)) })
 	t.Run("users", func(t *testing.T) {
@@ -381,4 +388,27 @@ func ctlHealth(b *clusterPair) {
 	b.makeLeader(1)
 	b.etcdctl("cluster-health")
 	b.etcdctl("get --quorum /health")
+}
+
+// ctlBuiltIn compares limpet's own etcdctl on limpet with etcdctl 3.5 on etcd.
+func ctlBuiltIn(b *clusterPair) {
+	skipUnlessLimpet(b.t)
+	at := b.members()
+	for _, line := range []string{
+		"member list", "cluster-health", "set own/a 1 --ttl 0", "set '/own/d/b ?%'", "get own/a", "get /own",
+		"get /own/none", "set /own/a 2 --swap-with-value 0", "ls --sort -r -p /own", "ls /own/a", "rm /own/a",
+		"rm /own", "rm -r /own",
+	} {
+		b.waitAllApplied()
+		c := etcdctlCommand{args: line, input: "a&b=c"}
+		want := c.run(b.t, at[0])
+		c.isBuiltIn = true
+		if got := c.run(b.t, at[1]); got != want {
+			b.t.Errorf("etcdctl %s: got\n%swant\n%s", line, got, want)
+		}
+	}
+	if got := (etcdctlCommand{args: "mkdir /own", isBuiltIn: true}).run(b.t, at[1]); got.code != 1 ||
+		!strings.Contains(got.stderr, "etcd/releases") {
+		b.t.Errorf("etcdctl mkdir: got\n%swant exit code 1, and where to get etcdctl", got)
+	}
 }

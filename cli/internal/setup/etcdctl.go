@@ -39,6 +39,9 @@ func EtcdctlCommand() *cli.Command {
 // RunEtcdctl runs etcd's client. Unless args or variables name another member, it uses the installed one. If
 // etcdctl fails, it ends the process itself, with its own exit codes.
 func RunEtcdctl(args []string) int {
+	if code, done := runEtcdctlV2(args); done {
+		return code
+	}
 	args, ok := checkClusterEndpoints(args)
 	if !ok {
 		return 1
