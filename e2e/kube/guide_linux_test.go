@@ -515,7 +515,7 @@ func checkBackOut(s *limpetPods) {
 }
 
 // TestGrowByOverlays grows a cluster from one member to three and to five, by applying one overlay after the
-// other.
+// other. With three members, it follows an old etcd tutorial.
 func TestGrowByOverlays(t *testing.T) {
 	t.Parallel()
 	s := newLimpetPods(t, "")
@@ -527,8 +527,10 @@ func TestGrowByOverlays(t *testing.T) {
 	}
 	apply("overlays/single", 1)
 	s.put("limpet-0", "alone", "yes")
+	s.run(s.ctx, "kubectl set env statefulset/limpet ETCDCTL_API=2") // the image has no shell that could set it
 	apply("base", 3)
 	s.checkValue("alone", "yes")
+	s.followTutorial()
 	apply("overlays/five", 5)
 	s.checkValue("alone", "yes")
 }

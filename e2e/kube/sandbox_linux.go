@@ -91,6 +91,9 @@ func newSandbox(n *podNet, spec sandboxSpec) (_ *sandbox, err error) {
 			return nil, err
 		}
 	}
+	if err := os.Symlink("limpet", filepath.Join(s.root, imagePath, "etcdctl")); err != nil {
+		return nil, err
+	}
 	resolv := fmt.Sprintf("nameserver %s\nsearch %s.svc.%[3]s svc.%[3]s %[3]s\noptions ndots:5\n", hubIP, spec.namespace, clusterDomain)
 	for file, text := range map[string]string{
 		program: "", "etc/resolv.conf": resolv, "etc/hosts": fmt.Sprintf("127.0.0.1 localhost\n%s %s\n", s.ip, s.name),
