@@ -8,6 +8,7 @@
 #    somebody has deleted, and without it the service does not start.
 # 3. The token in /etc/limpet, which may have been there before the user, is made readable for the service alone.
 # 4. The unit of the package gets access to the folders that the settings name, and the timer for backup-include.
+# 5. If the machine has no etcdctl, that name becomes a link to limpet.
 #
 # Prints what it has found, in one line: "taken-over" if there was such an installation, "enabled" if its
 # service was, and "running".
@@ -138,6 +139,14 @@ give_access() {
 	fi
 }
 
+# offer_etcdctl makes a link that no package owns. So the distribution's etcdctl can be installed later, and
+# replaces the link. A link in /usr/local/bin would hide that program.
+offer_etcdctl() {
+	if [ ! -L /usr/bin/etcdctl ] && ! PATH=$PATH:/usr/local/bin command -v etcdctl >/dev/null; then
+		ln -s "$program" /usr/bin/etcdctl || true # the service does not need it
+	fi
+}
+
 witness_setting() { "$program" witness config get "$1" 2>/dev/null; }
 
 # stop_refusal prints why the service must not stop now; nothing if it may.
@@ -183,4 +192,5 @@ if [ -f /etc/limpet/token ]; then
 	chmod 600 /etc/limpet/token
 fi
 [ -z "$witness" ] || prepare_witness
+offer_etcdctl
 give_access

@@ -35,10 +35,22 @@ func (m *Machine) apt(args string, env ...string) string {
 	return m.Start("apt-get "+args, "apt-get "+args+" </dev/null", append([]string{"DEBIAN_FRONTEND=noninteractive"}, env...)...).MustSucceed()
 }
 
-// linkEtcdctl makes the link etcdctl. install.sh makes it too, but the package does not.
-func (m *Machine) linkEtcdctl() {
+// installOtherEtcdctl installs a package that owns /usr/bin/etcdctl, as Debian's etcd-client does.
+func (m *Machine) installOtherEtcdctl() {
 	m.t.Helper()
-	m.Must("ln -s /usr/bin/limpet /usr/local/bin/etcdctl")
+	m.Must("install -d /root/other/DEBIAN /root/other/usr/bin")
+	m.Write("/root/other/DEBIAN/control",
+		"Package: etcd-client\nVersion: 1\nArchitecture: all\nMaintainer: test\nDescription: test\n", 0o644)
+	m.Write("/root/other/usr/bin/etcdctl", "#!/bin/sh\necho other\n", 0o755)
+	m.Must("dpkg-deb --build /root/other && dpkg --install /root/other.deb")
+}
+
+// checkOtherEtcdctl checks that the name etcdctl runs the program of installOtherEtcdctl.
+func (m *Machine) checkOtherEtcdctl(when string) {
+	m.t.Helper()
+	if got := m.Must("etcdctl version"); got != "other" {
+		m.t.Errorf("%s: etcdctl prints %q, want the other package's program", when, got)
+	}
 }
 
 // startCount returns how often a service has started.
@@ -76,7 +88,6 @@ func TestPackage(t *testing.T) {
 	if strings.Contains(strings.ToLower(text), "warning") || strings.Contains(text, "W: ") {
 		t.Errorf("apt warns:\n%s", text)
 	}
-	m.linkEtcdctl()
 	m.checkRunning("limpet", newer)
 	m.Must("etcdctl put greeting hello")
 	id := m.memberID()
@@ -120,16 +131,20 @@ func TestPackage(t *testing.T) {
 	}
 
 	m.apt("remove -y limpet")
-	if got := m.Run("pgrep -x limpet"); got.Stdout != "" || m.Exists("/usr/bin/limpet") || m.Exists("/usr/local/bin/etcdctl") {
+	if got := m.Run("pgrep -x limpet"); got.Stdout != "" || m.Exists("/usr/bin/limpet") {
 		t.Errorf("after its removal, limpet still runs, or its program still exists: %q", got.Stdout)
+	}
+	if got := m.Must("find /usr/bin /usr/local/bin -name etcdctl"); got != "" {
+		t.Errorf("left after the removal: %s", got)
 	}
 	m.checkSettings("max-txn-ops: 256")
 	m.apt("install -y limpet")
-	m.linkEtcdctl()
 	m.checkRunning("limpet", newer)
 	m.waitValue("greeting", "hello")
 	m.checkSettings("max-txn-ops: 256")
 
+	m.installOtherEtcdctl()
+	m.checkOtherEtcdctl("installed after limpet")
 	if text := m.apt("purge -y limpet"); !strings.Contains(text, "The data of limpet is kept in /var/lib/limpet") {
 		t.Errorf("purge did not say where the data is:\n%s", text)
 	}
@@ -137,7 +152,8 @@ func TestPackage(t *testing.T) {
 		t.Error("after purge the settings are still there, or the data is not")
 	}
 	m.apt("install -y limpet")
-	m.linkEtcdctl()
+	m.checkOtherEtcdctl("after limpet was purged and installed again")
+	m.Must("dpkg --remove etcd-client && dpkg-reconfigure limpet")
 	m.checkRunning("limpet", newer)
 	if got := m.memberID(); got != id {
 		t.Errorf("the member on the data that purge has kept is %x, want %x", got, id)
@@ -187,7 +203,6 @@ func TestPackagesOfThree(t *testing.T) {
 		o.MustSucceed()
 	}
 	for _, m := range all {
-		m.linkEtcdctl()
 		m.waitMembers(3)
 		m.checkRunning("limpet", newer)
 		if got := m.Must("stat -c '%A %U:%G' /etc/limpet/token"); got != "-rw------- limpet:limpet" {
@@ -196,9 +211,14 @@ func TestPackagesOfThree(t *testing.T) {
 	}
 	all[0].Must("etcdctl put from first")
 	all[2].waitValue("from", "first")
+	// All members advertise the same loopback URL.
+	all[0].waitOutput("etcdctl endpoint health --cluster && etcdctl cluster-health", "cluster is healthy")
+	all[0].waitOutput("etcdctl endpoint status --cluster 2>&1", "may repeat one member")
 
 	// While a member is down, the package of another one must not restart it.
 	all[2].Must("systemctl stop limpet")
+	all[0].waitOutput("etcdctl endpoint health --cluster 2>&1; echo $?", all[2].Name()+" does not answer(?s:.*)\n1\n")
+	all[0].waitOutput("etcdctl cluster-health; echo $?", "cluster is degraded\n5")
 	pid := all[0].pid("limpet")
 	checkSays(t, all[0].apt("install -y --reinstall limpet"), "was not restarted", all[2].Name(), "systemctl restart limpet")
 	if got := all[0].pid("limpet"); got != pid {
