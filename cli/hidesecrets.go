@@ -31,6 +31,7 @@ func hideSecrets(args []string, server bool) []string {
 		case isSecret, server && isToken(value): // also after a wrong flag
 			password = value
 		case name == "" && users, name == "user", name == "to-user", settings.HasPassword.AppliesTo(name):
+		case name == "username", name == "u": // of etcdctl for v2
 		default:
 			continue
 		}
