@@ -223,11 +223,11 @@ func (m *Machine) shellCommand(env []string, script string) (path string, args [
 	return "nsenter", append(args, "sh", "-c", script)
 }
 
-// Run runs a short script on the machine and waits until it ends.
+// Run runs a script on the machine and waits until it ends.
 func (m *Machine) Run(script string) proc.Result {
 	m.t.Helper()
 	path, args := m.shellCommand(nil, script)
-	return proc.Command{Path: path, Args: args}.Run(m.t)
+	return proc.Command{Path: path, Args: args, Limit: waitTimeout}.Run(m.t)
 }
 
 // Must is like Run, but the script must succeed. It returns the output without the last newline.

@@ -2,6 +2,7 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"os/exec"
@@ -23,14 +24,15 @@ type Command struct {
 	Args  []string
 	Env   []string // added to an environment without ETCD_* and LIMPET_*
 	Dir   string
+	Limit time.Duration   // 0: commandDeadline
 	Setup func(*exec.Cmd) // changes the command before it starts; may be nil
 }
 
 // Run runs the command and returns its result when it has ended. The test fails if that takes longer than
-// commandDeadline.
+// its limit.
 func (c Command) Run(t testing.TB) Result {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), commandDeadline)
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(c.Limit, commandDeadline))
 	defer cancel()
 	cmd := exec.CommandContext(ctx, c.Path, c.Args...)
 	cmd.Env = append(cleanEnv(), c.Env...)
