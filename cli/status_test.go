@@ -112,10 +112,10 @@ func TestStatusWrapsOnATerminal(t *testing.T) {
 			t.Errorf("%d columns: %s", len(line), line)
 		}
 	}
-	if !strings.Contains(shown, command) {
+	if !strings.Contains(shown, "\n  "+strings.Trim(command, "`")+"\n") {
 		t.Errorf("the command is not on one line:\n%s", shown)
 	}
-	if strings.ReplaceAll(shown, "\n  ", " ") != piped.String() {
+	if strings.ReplaceAll(shown, "\n  ", " ") != strings.ReplaceAll(piped.String(), "`", "") {
 		t.Errorf("the pipe got\n%swant the lines of the terminal, unwrapped:\n%s", &piped, shown)
 	}
 }

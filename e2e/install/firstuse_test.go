@@ -139,22 +139,31 @@ func TestUninstallBeforeJoining(t *testing.T) {
 	m.checkNothingLeft(before)
 }
 
-// TestNotJoined checks that a board that cannot join gets a warning, and no advice that needs a cluster.
+// TestNotJoined checks that a board that cannot join gets a warning, and no advice that needs a cluster. A refused
+// token is an error, and the next run finishes that installation.
 func TestNotJoined(t *testing.T) {
 	t.Parallel()
 	n, all := newMachines(t, 2)
 	from := newMirror(t, n)
 	a, b := all[0], all[1]
 	a.Install(from, "").MustSucceed()
-	for _, host := range []string{a.IP().String(), "board.invalid"} { // the first has another token
-		text := b.Install(from, "--join "+host, tokenOption).MustSucceed()
-		if !strings.Contains(text, "[WARN]  this node has not joined") ||
-			strings.Contains(text, "next node") || strings.Contains(text, "put greeting") {
-			t.Errorf("with --join %s, install.sh printed:\n%s", host, text)
-		}
-		if got := b.Run("limpet status --timeout 1s").Stdout; !strings.Contains(got, "has no leader") || strings.Contains(got, "see limpet status") {
-			t.Errorf("with --join %s, limpet status printed:\n%s", host, got)
-		}
-		b.Must("limpet-uninstall.sh")
+	text := b.Install(from, "--join board.invalid", tokenOption).MustSucceed()
+	hasAdvice := strings.Contains(text, "next node") || strings.Contains(text, "put greeting")
+	if hasAdvice || !strings.Contains(text, "[WARN]  this node has not joined") {
+		t.Errorf("install.sh printed:\n%s", text)
+	}
+	got := b.Run("limpet status --timeout 1s").Stdout
+	if !strings.Contains(got, "has no leader") || strings.Contains(got, "see limpet status") {
+		t.Errorf("limpet status printed:\n%s", got)
+	}
+	b.Must("limpet-uninstall.sh")
+
+	join := "--join " + a.IP().String()
+	b.Install(from, join, tokenOption).MustFail("the cluster has another token")
+	checkSays(t, b.Install(from, join, "LIMPET_TOKEN="+a.Must("limpet token show")).MustSucceed(), "next node")
+	b.waitMembers(2)
+	a.Poweroff()
+	if said := b.Start("uninstall", "limpet-uninstall.sh").MustFail(a.Name()); strings.Contains(said, "rpc error") {
+		t.Errorf("the uninstaller printed:\n%s", said)
 	}
 }

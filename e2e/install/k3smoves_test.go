@@ -19,6 +19,7 @@ import (
 
 	"limpet/e2e/guide"
 	"limpet/e2e/pki"
+	"limpet/server"
 )
 
 const (
@@ -159,11 +160,6 @@ func TestK3sOnOpenPort(t *testing.T) {
 		m.runBlock(blockWith(t, "k3s.md", block))
 		m.setUpK3s("").MustSucceed()
 		checkSays(t, m.Must("limpet get /registry/k3s"), url)
-	}
-	m.Must("k3s-uninstall.sh")
-	m.runBlock(blockWith(t, "k3s.md", "del --prefix"))
-	if got := m.Must("limpet etcdctl get --prefix --keys-only /"); got != "" {
-		t.Errorf("keys after those of k3s were deleted: %q", got)
 	}
 }
 

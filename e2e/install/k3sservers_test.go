@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"limpet/server"
 )
 
 const (
@@ -34,8 +36,14 @@ func installThreeServers(t *testing.T, servers []*Machine) (key string) {
 		for i, m := range servers {
 			m.typeLine(printedLine(t, screens[i], getK3s))
 		}
-		key = recoveryKeyPattern.FindString(servers[1].typeLine(enableBackup))
+		ofBackup := servers[1].typeLine(enableBackup)
+		key = recoveryKeyPattern.FindString(ofBackup)
+		checkBrief(t, screens[0], 10, joinText)
+		checkBrief(t, strings.Join(screens, "")+ofBackup, 45, "enabled")
 	})
+	if screen, _ := servers[1].tryTyping("sudo limpet backup status"); strings.Contains(screen, "\ngap") {
+		t.Error("a fresh backup shows a gap")
+	}
 	servers[0].waitOutput("k3s kubectl create configmap before", "created")
 	for _, m := range servers {
 		m.waitHealthyK3s()
@@ -44,6 +52,10 @@ func installThreeServers(t *testing.T, servers []*Machine) (key string) {
 		m.checkServes(servers)
 		m.checkTokenIsHidden()
 	}
+	screen, _ := servers[0].tryTyping("sudo limpet doctor")
+	checkSays(t, lastLine(screen), "checks passed")
+	screen, _ = servers[0].tryTyping("sudo limpet doctor --verbose")
+	checkSays(t, screen, "\nok: ")
 	return key
 }
 
@@ -222,6 +234,7 @@ func TestK3sFoundersErr(t *testing.T) {
 	}
 	card.takeHostname(servers[0])
 	screen = card.typeLine("LIMPET_RECOVERY_KEY=" + key + " sh install.sh --restore-from " + backupFolder)
+	checkBrief(t, screen, 15, getK3s)
 	card.typeLine(printedLine(t, screen, getK3s))
 	card.checkServes(servers)
 }

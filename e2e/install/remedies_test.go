@@ -59,7 +59,7 @@ func TestRemedies(t *testing.T) {
 	m.Must("systemctl stop limpet")
 	screen, _ := m.tryTyping("limpet doctor")
 	checkSays(t, screen, "[no-rights]")
-	screen, _ = m.tryTyping(strings.Trim(printedLine(t, screen, "limpet doctor"), "`"))
+	screen, _ = m.tryTyping(printedLine(t, screen, "limpet doctor"))
 	if strings.Contains(screen, "[no-rights]") || !strings.Contains(screen, "[service-stopped]") {
 		t.Error("with sudo, doctor must report service-stopped, and not no-rights")
 	}

@@ -1,0 +1,42 @@
+//go:build linux
+
+package install
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestK3sStartsAfresh deletes the data of an uninstalled k3s, and gets it back. Then it follows the advice of the setup
+// on a node that is alone, but still has --join.
+func TestK3sStartsAfresh(t *testing.T) {
+	t.Parallel()
+	m := newBoardsForK3s(t, 1)[0]
+	reset := blockWith(t, "k3s.md", "k3s reset").Text
+	screen := m.typeLine(installWithK3s)
+	checkBrief(t, screen, 10, getK3s)
+	m.typeLine(lastLine(screen))
+	m.Must("k3s kubectl create configmap before && limpet put /mine 1")
+	checkSays(t, m.typeRefused(reset), "first run k3s-uninstall.sh")
+
+	m.Must("k3s-uninstall.sh")
+	checkSays(t, m.typeLine(setUpAgain), "keys below /registry/, from "+m.Name(), strings.TrimSpace(reset))
+	m.Start("no answer", "limpet k3s reset </dev/null").MustFail("nothing was changed")
+	screen = m.typeLine(reset)
+	if got := m.Must("etcdctl get --prefix --keys-only /"); got != "/mine" {
+		t.Errorf("got the keys %q, want only /mine", got)
+	}
+	m.typeLine(printedLine(t, screen, "limpet restore"))
+	m.typeLine(lastLine(m.typeLine(setUpAgain)))
+	m.checkServes([]*Machine{m})
+
+	m.Must("limpet config set --join 127.0.0.1:1 && k3s-uninstall.sh")
+	m.Must(getK3s + "sh -s - server && k3s kubectl create configmap second")
+	for _, advice := range []string{"k3s reset", "member erase"} {
+		m.typeLine(printedLine(t, m.typeRefused(setUpAgain), advice))
+	}
+	m.typeLine(setUpAgain)
+	m.waitOutput(listConfigMaps, "configmap/second")
+
+	m.Must("grep CATTLE /etc/default/k3s && limpet-uninstall.sh --force && ! grep CATTLE /etc/default/k3s")
+}
