@@ -72,6 +72,13 @@ func TestRevertDoesNotSuggestEndOfHelmRun(t *testing.T) {
 	}
 	m.write("a=1")
 	m.want("revert", "ROW…Row 2 …helm rollback…limpet revert --change 5 …")
+	m.want("revert --change 4 --dry-run", "…only the end of a Helm command…helm rollback…")
+	for flags, want := range map[string]int{"": 1, "--change 4": 1, "--change 5 --delete-all": 0} {
+		out, _ := limpet(strings.Fields("revert --dry-run --output json --endpoints " + m.at + " " + flags)...)
+		if got := strings.Count(out, `"warning"`); got != want || out == "" {
+			t.Errorf("%q: got %d warnings, want %d:\n%s", flags, got, want, out)
+		}
+	}
 }
 
 // TestRevertListsWholeHelmRunWithoutBackup also covers the scopes that have no records of Helm.

@@ -61,7 +61,15 @@ func (r *reverter) printPlan(w io.Writer) {
 	for _, what := range slices.Sorted(maps.Keys(r.plan.Routine)) {
 		fmt.Fprintf(&text, "  %s: %d\n", what, r.plan.Routine[what])
 	}
+	if r.undoesCutHelmRun() {
+		fmt.Fprintf(&text, "\nThis change %s\n%s\n", cutHelmRisk, cutHelmRemedy)
+	}
 	_, _ = fmt.Fprintln(w, text.String())
+}
+
+// undoesCutHelmRun reports whether --change may name only the end of a Helm command. The list has its own warning.
+func (r *reverter) undoesCutHelmRun() bool {
+	return r.c.IsSet("change") && r.row != nil && r.row.LacksStart(r.then.Revision, r.then.Time)
 }
 
 func (r *reverter) stepsWith(selects func(*revert.Step) bool) []*revert.Step {
@@ -221,6 +229,7 @@ type revertResult struct {
 	UndoTo   int64          `json:"undo_revision,omitempty"`
 	Undo     string         `json:"undo_command,omitempty"`
 	Repeat   string         `json:"repeat_command"`
+	Warning  string         `json:"warning,omitempty"`
 }
 
 type revertedKey struct {
@@ -239,6 +248,9 @@ func (r *reverter) result(complete bool) revertResult {
 		To: r.then.Revision, ToTime: timeJSON(r.then.Time), DryRun: r.c.Bool("dry-run"), Complete: complete,
 		Revision: r.lastRevision, Keys: []revertedKey{}, LeftOut: r.plan.Routine,
 		UndoTo: r.undoRevision, Undo: r.undoCommand(), Repeat: r.commandFor(r.then.Revision),
+	}
+	if r.undoesCutHelmRun() {
+		result.Warning = cutHelmWarning
 	}
 	for _, s := range slices.Concat(r.plan.Steps, r.plan.LeftOut) {
 		key := printer.NewJSONBytes([]byte(s.Key))

@@ -12,6 +12,13 @@ import (
 	"limpet/cli/printer"
 )
 
+// The warning about a change that may lack the start of its Helm command.
+const (
+	cutHelmRisk    = "may show only the end of a Helm command; undoing it alone can leave the release pending."
+	cutHelmRemedy  = "List older changes if there are any, or use helm rollback."
+	cutHelmWarning = "This change " + cutHelmRisk + " " + cutHelmRemedy
+)
+
 // chooseEpisode shows the last changes, and returns the one that the user picks on a terminal; else nil.
 func (r *reverter) chooseEpisode() (*revert.Episode, error) {
 	list, err := r.lastEpisodes()
@@ -104,8 +111,7 @@ func (r *reverter) listText(list *episodeList) string {
 	for i, e := range list.rows() {
 		switch {
 		case !list.hasRow(i):
-			fmt.Fprintf(&text, "Row %d may show only the end of a Helm command; undoing it alone can leave "+
-				"the release pending.\nList older changes if there are any, or use helm rollback.\n", i+1)
+			fmt.Fprintf(&text, "Row %d %s\n%s\n", i+1, cutHelmRisk, cutHelmRemedy)
 		case i == len(list.episodes)-1 && !list.isWhole && !r.scope.IsOneKey() && e.MayBeEnd(list.since.Time):
 			fmt.Fprintf(&text, "Row %d may show only the last part of a change that began earlier.\n", i+1)
 		}
@@ -127,11 +133,14 @@ func (r *reverter) commandToGoBack(e *revert.Episode) string {
 // listResult returns what limpet revert without arguments prints as JSON.
 func (r *reverter) listResult(list *episodeList) map[string]any {
 	changes := []map[string]any{}
-	for _, e := range list.rows() {
+	for i, e := range list.rows() {
 		changes = append(changes, map[string]any{
 			"change": e.Revision, "time": timeJSON(e.Time), "what": e.String(), "keys": e.KeyCount(),
 			"command": r.commandToUndo(e),
 		})
+		if !list.hasRow(i) {
+			changes[i]["warning"] = cutHelmWarning
+		}
 	}
 	result := map[string]any{
 		"changes": changes, "since_revision": list.start().Revision, "since_time": timeJSON(list.start().Time),
