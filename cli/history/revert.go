@@ -67,13 +67,14 @@ func RevertCommand() *cli.Command {
 
 // reverter is one run of limpet revert.
 type reverter struct {
-	c     *cli.Context
-	h     *historyClient
-	scope revert.Scope
-	since historyPoint // of the list; zero: its first rows
-	then  *state
-	plan  *revert.Plan
-	row   *revert.Episode // gives the point; nil if the user has given one
+	c      *cli.Context
+	h      *historyClient
+	scope  revert.Scope
+	since  historyPoint // of the list; zero: its first rows
+	then   *state
+	newest revert.State // shows where Kubernetes has its keys
+	plan   *revert.Plan
+	row    *revert.Episode // gives the point; nil if the user has given one
 
 	isUnscoped   bool  // the user has named neither keys nor a namespace
 	undoRevision int64 // the one before the first write; 0: nothing was written
@@ -96,6 +97,9 @@ func runRevert(c *cli.Context, h *historyClient, args []string) error {
 	}
 	// The list, the plan and the values are in the same objects. An idle Kubernetes uploads about 7 MiB a day.
 	h.cacheBytes = min(memory.Limit()/8, 64<<20)
+	if r.newest, err = h.newestKeys(c.Context); err != nil {
+		return err
+	}
 	if err := r.resolveObject(point); err != nil {
 		return err
 	}
@@ -176,17 +180,29 @@ func parseSince(c *cli.Context) (historyPoint, error) {
 
 // resolveObject replaces KIND/NAME by the key of that object. Without --namespace, it may also be a plain key. It is
 // one if the member knows that key or shows no keys of Kubernetes, or if the key existed at point.
+// It also finds the root of an object or a namespace.
 func (r *reverter) resolveObject(point historyPoint) error {
 	ctx, name, namespace := r.c.Context, r.scope.Key, r.scope.Namespace
-	if r.scope.Prefix || strings.Count(name, "/") != 1 || namespace == "" && r.isPlainKey(name, point) {
+	if namespace == "" && r.isPlainKey(name, point) {
 		return nil
 	}
-	key, err := revert.ObjectKey(ctx, runningCluster{r.h}, name, namespace)
-	switch whole, isNamespace := strings.CutPrefix(key, revert.NamespaceKey("")); {
+	roots, err := r.searchRoots(point)
+	if name == "" || err != nil {
+		r.scope.Roots = roots
+		return err
+	}
+	if namespace == "" {
+		objects, err := r.h.readRange(ctx, roots.First(), clientv3.WithPrefix(), clientv3.WithCountOnly())
+		if err != nil || objects.Count == 0 {
+			return nil
+		}
+	}
+	key, err := revert.ObjectKey(ctx, runningCluster{r.h}, roots.First(), name, namespace)
+	switch whole, isNamespace := strings.CutPrefix(key, revert.Scope{Roots: roots}.NamespaceKey()); {
 	case isNamespace:
-		r.scope = revert.Scope{Namespace: whole}
+		r.scope = revert.Scope{Namespace: whole, Roots: roots}
 	case key != "":
-		r.scope = revert.Scope{Key: key}
+		r.scope = revert.Scope{Key: key, Roots: roots}
 	case namespace != "" && err == nil:
 		return fmt.Errorf("the kind of %s is not known; give the object's key, or pick a change from limpet revert",
 			printer.Printable(name))
@@ -194,13 +210,29 @@ func (r *reverter) resolveObject(point historyPoint) error {
 	return err
 }
 
+// searchRoots returns the root of the Kubernetes cluster in the store, now or else at point; none if there is none.
+func (r *reverter) searchRoots(point historyPoint) (revert.Roots, error) {
+	ctx := r.c.Context
+	roots, err := revert.SearchRoots(ctx, r.newest)
+	if err == nil && len(roots) == 0 && point != (historyPoint{}) {
+		var then *state
+		if then, err = r.h.stateAt(ctx, point, prefixRange("/")); err == nil {
+			roots, err = revert.SearchRoots(ctx, earlierKeys{then})
+		}
+	}
+	if len(roots) > 1 {
+		return nil, fmt.Errorf("several Kubernetes clusters use this store (%s); give a key or a --prefix",
+			printer.Printable(strings.Join(roots, ", ")))
+	}
+	return roots, err
+}
+
 func (r *reverter) isPlainKey(key string, point historyPoint) (isKnown bool) {
-	objects, err := r.h.readRange(r.c.Context, revert.Registry, clientv3.WithPrefix(), clientv3.WithCountOnly())
-	if err != nil || objects.Count == 0 {
+	if r.scope.Prefix || strings.Count(key, "/") != 1 {
 		return true
 	}
 	search := changeSearch{keys: keyRange{key: key}, limit: 1}
-	err = search.readMember(r.c.Context, r.h, 0, func(*keyhistory.Change) error {
+	err := search.readMember(r.c.Context, r.h, 0, func(*keyhistory.Change) error {
 		isKnown = true
 		return nil
 	})
@@ -218,6 +250,9 @@ func (r *reverter) isPlainKey(key string, point historyPoint) (isKnown bool) {
 // makePlan reads both states. It refuses a point that the user has probably not meant.
 func (r *reverter) makePlan(point historyPoint) (err error) {
 	ctx := r.c.Context
+	if err := r.scope.FindRoot(ctx, r.newest); err != nil {
+		return err
+	}
 	if r.then == nil || r.then.Revision != point.rev { // findEpisode may have read it
 		if r.then, err = r.h.stateAt(ctx, point, rangeOf(r.scope.Surroundings())); err != nil {
 			return err

@@ -141,7 +141,7 @@ func (r *reverter) readMemberPeriod(ctx context.Context, list *episodeList) erro
 			return err
 		}
 		search := &changeSearch{keys: rangeOf(r.scope)}
-		period := newPeriod(r.h.memberState(start, search.keys), to, func(fn func(*keyhistory.Change) error) error {
+		period := r.newPeriod(r.h.memberState(start, search.keys), to, func(fn func(*keyhistory.Change) error) error {
 			err := search.readMember(ctx, r.h, rev+1, fn)
 			if search.head.Floor > rev {
 				return errOvertaken
@@ -190,7 +190,7 @@ func (r *reverter) readBackupPeriod(ctx context.Context, list *episodeList) erro
 	}
 	b.step = "reading the backup since " + momentText(before.Moment)
 	defer func() { b.step = "" }()
-	err = list.changes.Prepend(ctx, newPeriod(before, to, func(fn func(*keyhistory.Change) error) error {
+	err = list.changes.Prepend(ctx, r.newPeriod(before, to, func(fn func(*keyhistory.Change) error) error {
 		return search.readBackup(ctx, b, to, 0, fn)
 	}))
 	r.noteMissing(search)
@@ -217,8 +217,8 @@ func baseBefore(s archive.Summary, rev int64) (found int64) {
 }
 
 // newPeriod returns the changes that each gives, up to a revision.
-func newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error) error) revert.Period {
-	return revert.Period{Before: earlierKeys{before}, Each: func(fn func(*mvccpb.KeyValue, int64) error) error {
+func (r *reverter) newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error) error) revert.Period {
+	eachChange := func(fn func(*mvccpb.KeyValue, int64) error) error {
 		err := each(func(c *keyhistory.Change) error {
 			if c.Revision > to {
 				return errPeriodEnded
@@ -232,7 +232,8 @@ func newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error
 			return nil
 		}
 		return err
-	}}
+	}
+	return revert.Period{Before: earlierKeys{before}, Now: r.newest, Each: eachChange}
 }
 
 func (r *reverter) noteMissing(search *changeSearch) {
@@ -248,7 +249,7 @@ func (r *reverter) findEpisode() (_ *revert.Episode, err error) {
 	if r.then, err = r.h.stateAt(ctx, historyPoint{rev: search.from - 1}, search.keys); err != nil {
 		return nil, err
 	}
-	period := newPeriod(r.then, math.MaxInt64, func(fn func(*keyhistory.Change) error) error {
+	period := r.newPeriod(r.then, math.MaxInt64, func(fn func(*keyhistory.Change) error) error {
 		err := search.run(ctx, r.h, fn)
 		r.noteMissing(search)
 		if err == nil && search.isOvertaken {

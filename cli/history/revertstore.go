@@ -70,6 +70,15 @@ func (s earlierKeys) recentDeletion(ctx context.Context, key string) (rev int64,
 	return rev, err
 }
 
+// newestKeys returns the running cluster or, with --cluster, the end of that backup. It reads no keys yet.
+func (h *historyClient) newestKeys(ctx context.Context) (revert.State, error) {
+	if !h.acceptsForeign() {
+		return runningCluster{h}, nil
+	}
+	end, err := h.backupState(ctx, historyPoint{}, prefixRange("/"), nil)
+	return earlierKeys{end}, err
+}
+
 // runningCluster is the revert.Cluster of the endpoints.
 type runningCluster struct{ h *historyClient }
 

@@ -86,9 +86,13 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 	}
 	name := printer.NewJSONBytes([]byte(key))
 	done := undeleteResult{Key: name.Text, KeyBase64: name.Base64, From: old.ModRevision, Size: len(old.Value), LeaseBefore: old.Lease, DryRun: c.Bool("dry-run")}
+	scope := revert.Scope{Key: key, Alone: true}
+	if err := scope.FindRoot(c.Context, runningCluster{h}); err != nil {
+		return err
+	}
 	switch {
-	case revert.IsKubernetes(old):
-		done.Revision, err = undeleteObject(c, h, key, rev)
+	case scope.Roots.IsKubernetes(old):
+		done.Revision, err = undeleteObject(c, h, scope, rev)
 	case !done.DryRun:
 		done.Revision, err = h.putIfUnchanged(c.Context, key, string(old.Value), unchanged)
 	}
@@ -99,15 +103,15 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 }
 
 // undeleteObject reverts one object of Kubernetes to rev, and returns the revision of its write; 0 if there was none.
-func undeleteObject(c *cli.Context, h *historyClient, key string, rev int64) (int64, error) {
-	r := &reverter{c: c, h: h, scope: revert.Scope{Key: key, Alone: true}}
+func undeleteObject(c *cli.Context, h *historyClient, scope revert.Scope, rev int64) (int64, error) {
+	r := &reverter{c: c, h: h, scope: scope, newest: runningCluster{h}}
 	if err := r.makePlan(historyPoint{rev: rev}); err != nil {
 		return 0, err
 	}
 	exists := r.plan.ExistsNow && !c.Bool("force")
 	if len(r.plan.LeftOut) > 0 || exists {
 		r.printPlan(c.App.ErrWriter)
-		return 0, fmt.Errorf("%s cannot be restored safely, so nothing was written", printer.Printable(key))
+		return 0, fmt.Errorf("%s cannot be restored safely, so nothing was written", printer.Printable(scope.Key))
 	}
 	if c.Bool("dry-run") {
 		return 0, nil

@@ -51,7 +51,7 @@ func (s *Step) rollsOut() bool { return s.puts() && slices.Contains(s.fields, "s
 func (p *planner) adviseToScale(ctx context.Context, s *Step) error {
 	target := s.now.Spec.ScaleTargetRef
 	kind := strings.ToLower(target.Kind)
-	key := Registry + kind + "s/" + s.path.namespace + "/" + target.Name
+	key := s.path.root + kind + "s/" + s.path.namespace + "/" + target.Name
 	earlier, err := get(ctx, p.then, key)
 	if earlier == nil {
 		return err
@@ -60,7 +60,8 @@ func (p *planner) adviseToScale(ctx context.Context, s *Step) error {
 	if own := p.byKey[key]; own != nil && own.Action != Leave {
 		now = own.then
 	}
-	if then := readVersion(earlier); now.isObject() && then.isObject() && now.Spec.Replicas != then.Spec.Replicas {
+	then := p.roots.readVersion(earlier)
+	if now.isObject() && then.isObject() && now.Spec.Replicas != then.Spec.Replicas {
 		s.advise("The replica count stays as the autoscaler set it. To restore the earlier count:",
 			"scale", kind+"/"+target.Name, fmt.Sprint("--replicas=", then.Spec.Replicas), "-n", s.path.namespace)
 	}
@@ -73,14 +74,14 @@ func (p *planner) adviseToRestart(ctx context.Context, settings map[string]*Step
 		if len(settings) == 0 || err != nil {
 			break
 		}
-		err = eachVersion(ctx, p.now, kind+"s", func(key string, v *version) bool {
-			own, at := p.byKey[key], parsePath(key)
+		err = p.eachLiving(ctx, kind+"s", func(key string, v *version) bool {
+			own, at := p.byKey[key], p.roots.parsePath(key)
 			isReplaced := own != nil && (own.rollsOut() || own.Action == Delete)
 			for _, needed := range slices.Sorted(maps.Keys(v.needs)) {
 				switch s := settings[needed]; {
 				case s == nil || isReplaced:
 				case s.Action == Delete && v.needs[needed]:
-					s.Note = objectName(key) + " needs it, and cannot start Pods without it"
+					s.Note = p.roots.objectName(key) + " needs it, and cannot start Pods without it"
 				default:
 					s.advise("Running Pods keep the settings that they have read. If these are wrong, restart them:",
 						"rollout", "restart", kind+"/"+at.name, "-n", at.namespace)
@@ -99,8 +100,8 @@ func (p *planner) adviseToReplace(ctx context.Context, templates map[string]*Ste
 	if len(templates) == 0 {
 		return nil
 	}
-	return eachVersion(ctx, p.now, "pods", func(key string, pod *version) bool {
-		at := parsePath(key)
+	return p.eachLiving(ctx, "pods", func(key string, pod *version) bool {
+		at := p.roots.parsePath(key)
 		for _, owner := range pod.Metadata.OwnerReferences {
 			s := templates[owner.UID]
 			if s == nil || pod.isBeingDeleted() {

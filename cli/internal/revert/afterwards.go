@@ -29,7 +29,7 @@ func (p *Plan) LookAfterwards(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		switch now := readVersion(kv); {
+		switch now := p.roots.readVersion(kv); {
 		case now.hash() == s.then.hash():
 		case s.Action == Delete:
 			s.Afterwards = "created"

@@ -174,7 +174,7 @@ func (p *Plan) prepare(ctx context.Context, s *Step, recheck bool) (w Write, err
 		if current, err = get(ctx, p.now, s.Key); err != nil {
 			return w, err
 		}
-		now = readVersion(current)
+		now = p.roots.readVersion(current)
 		if s.Outcome = s.outcomeOfChange(now); s.Outcome != "" {
 			return w, nil
 		}

@@ -12,6 +12,7 @@ import (
 type change struct {
 	key           string
 	path          path
+	roots         Roots    // those that were found up to this change
 	rev, time     int64    // time is in Unix ms
 	before, after *version // nil: the key does not exist; before is also nil if it is not known
 	writer        string   // the program; empty if it is not known
@@ -23,6 +24,8 @@ var (
 		`clusterrole-aggregation-controller$|api-priority-and-fairness-)`)
 	usedByPeople = regexp.MustCompile(`^(kubectl|helm$|$)`)
 )
+
+func (c *change) root() string { return c.roots.of(c.key) }
 
 // program returns the writer, or "" if that is a tool for people or not known.
 func (c *change) program() string {

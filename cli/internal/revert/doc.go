@@ -19,5 +19,5 @@
 //  6. The writes bypass kube-apiserver's validation. So a living object changes only in the fields of kinds.txt, and
 //     only values are written that kube-apiserver can read. All else is refused, and then nothing beside it is deleted.
 //
-// The package does no input or output of its own. The rules for Kubernetes apply to its objects below /registry/.
+// The package does no input or output of its own. The rules for Kubernetes apply to its objects below Roots.
 package revert

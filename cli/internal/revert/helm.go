@@ -9,6 +9,12 @@ import (
 // release names a release of Helm.
 type release struct{ namespace, name string }
 
+// rootedRelease names a release in a store that several Kubernetes clusters share.
+type rootedRelease struct {
+	root string
+	release
+}
+
 var recordName = regexp.MustCompile(`^sh\.helm\.release\.v1\.(.+)\.v\d+$`)
 
 // isRecord reports whether Helm keeps a version of a release in this key.
@@ -65,16 +71,17 @@ func (e *Episode) isRunning(c *change) bool {
 // runOfRecord returns the run that has changed a record. It may begin or end that run.
 func (t *timeline) runOfRecord(c *change) *Episode {
 	name := release{c.path.namespace, recordName.FindStringSubmatch(c.path.name)[1]}
-	e := t.runs[name]
+	e := t.runs[rootedRelease{c.root(), name}]
 	goesOn := e.isRunning(c) || e.isRecent(c) && (c.after != nil || e.command == "uninstall")
 	command := c.beginsCommand(goesOn)
 	rollsBack := command == "rollback" && e.isRecent(c) && e.command == "upgrade" // --rollback-on-failure
 	if !rollsBack && (command != "" || !goesOn) {
 		// Before the mark, Helm creates definitions and the namespace, and deletes its oldest records and a hook.
-		if e = t.lastOf[""]; !e.isRecent(c) || e.writer != "helm" || e.command != "" {
+		e = t.lastOf[""]
+		if !e.isRecent(c) || e.writer != "helm" || e.command != "" || e.roots.of(e.first) != c.root() {
 			e = t.begin(c)
 		}
-		e.writer, e.release, t.runs[name] = "helm", name, e
+		e.writer, e.release, t.runs[rootedRelease{c.root(), name}] = "helm", name, e
 	}
 	e.noteEarlierMark(c)
 	switch {
@@ -114,7 +121,11 @@ func (t *timeline) runOfObject(c *change) (found *Episode) {
 	// Hooks do not name their release, and encrypted objects cannot.
 	isUnnamed := v.Metadata.Annotations.Hook != "" || v.encryption != ""
 	for name, e := range t.runs {
-		belongs := name == v.release() || isUnnamed && cmp.Or(c.path.namespace, name.namespace) == name.namespace
+		if name.root != c.root() {
+			continue
+		}
+		mayBelong := isUnnamed && cmp.Or(c.path.namespace, name.namespace) == name.namespace
+		belongs := name.release == v.release() || mayBelong
 		isNewest := found == nil || e.Revision > found.Revision
 		// Helm also writes the record before each hook. If it is encrypted, that looks like the end of an install.
 		resumes := e.command == "install" && c.writer == "helm" && !c.isDeletion() && e.isRecent(c)

@@ -41,7 +41,7 @@ func (p path) allows(field string) bool {
 
 // ObjectKey returns the key of an object that is named as for kubectl, such as deployment/web or deploy.apps/web. It
 // returns "" if the kind is neither built in nor defined in the cluster.
-func ObjectKey(ctx context.Context, now State, object, namespace string) (key string, err error) {
+func ObjectKey(ctx context.Context, now State, root, object, namespace string) (key string, err error) {
 	word, name, _ := strings.Cut(object, "/")
 	if word == "" || name == "" || strings.Contains(name, "/") {
 		return "", nil
@@ -52,7 +52,7 @@ func ObjectKey(ctx context.Context, now State, object, namespace string) (key st
 			folder += "/" + cmp.Or(namespace, "default")
 		}
 		if slices.Contains(k.names, word) || slices.Contains(k.names, strings.TrimSuffix(word, "s")) {
-			key = cmp.Or(key, Registry+folder+"/"+name)
+			key = cmp.Or(key, root+folder+"/"+name)
 		}
 	}
 	if !strings.Contains(group, ".") || strings.HasSuffix(group, ".k8s.io") {
@@ -60,7 +60,7 @@ func ObjectKey(ctx context.Context, now State, object, namespace string) (key st
 			try(folder, k)
 		}
 	}
-	err = eachVersion(ctx, now, definitions, func(_ string, v *version) bool {
+	err = eachVersion(ctx, now, root, definitions, func(_ string, v *version) bool {
 		names := v.Spec.Names
 		if strings.HasPrefix(v.Spec.Group, group) {
 			all := append(names.ShortNames, names.Plural, names.Singular)
@@ -72,8 +72,8 @@ func ObjectKey(ctx context.Context, now State, object, namespace string) (key st
 }
 
 // objectName returns a key as kubectl names its object. It returns other keys as they are.
-func objectName(key string) string {
-	at := parsePath(key)
+func (r Roots) objectName(key string) string {
+	at := r.parsePath(key)
 	if at == (path{}) {
 		return key
 	}

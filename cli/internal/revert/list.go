@@ -25,7 +25,7 @@ type List struct {
 // Prepend reads the period that ends where the list begins. After an error, the list is unchanged.
 func (l *List) Prepend(ctx context.Context, period Period) error {
 	older, limit := List{Scope: l.Scope}, 2*maxChanges
-	s := newSieve(l.Scope, period.Before, func(c *change) {
+	s := newSieve(l.Scope, period, func(c *change) {
 		older.changes = append(older.changes, c)
 		if len(older.changes) > limit {
 			older.dropOldest()
@@ -71,7 +71,7 @@ var errEpisodeEnded = errors.New("the episode has ended")
 // FirstEpisode returns the first episode of a period, or nil. It reads only until that has certainly ended.
 func FirstEpisode(ctx context.Context, scope Scope, period Period) (first *Episode, _ error) {
 	t := newTimeline(scope)
-	s := newSieve(scope, period.Before, func(c *change) {
+	s := newSieve(scope, period, func(c *change) {
 		t.add(c)
 		if len(t.episodes) > 0 {
 			first, t.episodes = t.episodes[0], t.episodes[:1]

@@ -33,7 +33,7 @@ func TestFirstEpisodeReadsNoMoreThanItNeeds(t *testing.T) {
 		events = append(events, event{60 * (minute + 1), "leases/n/a", "renewed"})
 	}
 	whole, read := writeHistory(Registry, events).period(0, len(events)), 0
-	counted := Period{whole.Before, func(fn func(*mvccpb.KeyValue, int64) error) error {
+	counted := Period{Before: whole.Before, Each: func(fn func(*mvccpb.KeyValue, int64) error) error {
 		return whole.Each(func(kv *mvccpb.KeyValue, at int64) error {
 			read++
 			return fn(kv, at)
@@ -46,7 +46,7 @@ func TestFirstEpisodeReadsNoMoreThanItNeeds(t *testing.T) {
 
 func TestFullListDividesNoEpisode(t *testing.T) {
 	sizes := []int{maxChanges, maxChanges + 10, 20} // each is an episode
-	period := Period{newStore(), func(fn func(*mvccpb.KeyValue, int64) error) (err error) {
+	period := Period{Before: newStore(), Each: func(fn func(*mvccpb.KeyValue, int64) error) (err error) {
 		rev := int64(0)
 		for i, size := range sizes {
 			for n := 0; n < size && err == nil; n++ {

@@ -56,7 +56,8 @@ func (p *planner) keepLaterChanges(ctx context.Context, s *Step, then, now *mvcc
 		isEdit := func(field string) bool { return !strings.HasSuffix(field, ".finalizers") }
 		if !last.isDeletion() {
 			merged, s.conflict = s.mergeObject(then, after, now)
-		} else if !readVersion(after).isObject() || slices.ContainsFunc(changedFields(after.Value, now.Value), isEdit) {
+		} else if !p.roots.readVersion(after).isObject() ||
+			slices.ContainsFunc(changedFields(after.Value, now.Value), isEdit) {
 			s.conflict = changedLater
 		}
 	}
@@ -68,7 +69,7 @@ const changedLater = "it was changed again later"
 // mergeObject returns now without the differences between then and after, or else a conflict. An object that the
 // episode has created has neither, if only Kubernetes has changed it since.
 func (s *Step) mergeObject(then, after, now *mvccpb.KeyValue) (merged []byte, conflict string) {
-	written := readVersion(after)
+	written := Roots{s.path.root}.readVersion(after)
 	isLaterEdit := func(m manager) bool {
 		return m.Subresource != "status" && !m.isKubernetes() && !slices.Contains(written.Metadata.ManagedFields, m)
 	}

@@ -116,7 +116,8 @@ func TestUndoChangesOnlyWhatItsRowChanged(t *testing.T) {
 			}
 			got, note := undoSecond(t, c.key, c.then, c.after, c.now)
 			content := func(value string) contentHash {
-				return readVersion(&mvccpb.KeyValue{Key: []byte(Registry + c.key), Value: []byte(value)}).content
+				kv := &mvccpb.KeyValue{Key: []byte(Registry + c.key), Value: []byte(value)}
+				return Roots{}.readVersion(kv).content
 			}
 			isNamed := strings.Contains(note, c.conflict) && (note == "") == (c.conflict == "")
 			if content(got) != content(c.want) || !isNamed {

@@ -28,7 +28,7 @@ func (v *version) findNeeds(at path, spec any) {
 	add := func(resource, name string, isRequired bool) {
 		isBuiltIn := name == rootCertificate || resource == "serviceaccounts" && name == "default"
 		if name != "" && !isBuiltIn {
-			key := Registry + resource + "/" + at.namespace + "/" + name
+			key := at.root + resource + "/" + at.namespace + "/" + name
 			v.needs[key] = v.needs[key] || isRequired
 		}
 	}
@@ -105,22 +105,26 @@ func (p *planner) stepForNeed(ctx context.Context, key string, isRequired bool) 
 		return s, nil
 	}
 	now, err := get(ctx, p.now, key)
-	isAlive := now != nil && !readVersion(now).isBeingDeleted()
-	if err != nil || isAlive && parsePath(key).resource != claims {
+	isAlive := now != nil && !p.roots.readVersion(now).isBeingDeleted()
+	isUsable := isAlive && p.roots.parsePath(key).resource != claims
+	if err != nil || isUsable {
 		return nil, err
 	}
 	then, err := get(ctx, p.then, key)
-	if err != nil || isAlive && (then == nil || readVersion(then).Metadata.UID == readVersion(now).Metadata.UID) {
+	isRecreated := isAlive && then != nil &&
+		p.roots.readVersion(then).Metadata.UID != p.roots.readVersion(now).Metadata.UID
+	isUsable = isAlive && !isRecreated
+	if err != nil || isUsable {
 		return nil, err
 	}
-	needed := &Step{Key: key, path: parsePath(key), then: &version{object: noObject}}
+	needed := &Step{Key: key, path: p.roots.parsePath(key), then: &version{object: noObject}}
 	if isAlive {
 		needed.leave("a workload needs it, but it was recreated, and may lack the old data")
 	} else if last, err := p.lastAlive(ctx, key, then, now); err == nil {
-		needed = newStep(last, now)
+		needed = p.newStep(last, now)
 		needed.hold(last)
 		needed.compareFields(last, now)
-		applyKubernetesRules(needed)
+		p.applyKubernetesRules(needed)
 	} else if isRequired {
 		needed.leave("a workload needs it, but " + err.Error())
 	} else {
@@ -146,10 +150,10 @@ func (p *planner) lastAlive(ctx context.Context, key string, then, now *mvccpb.K
 	if kv == nil {
 		kv, err = p.then.Version(ctx, key, 0)
 	}
-	for err == nil && readVersion(kv).isBeingDeleted() {
+	for err == nil && p.roots.readVersion(kv).isBeingDeleted() {
 		kv, err = p.then.Version(ctx, key, kv.ModRevision-1)
 	}
-	if err != nil && then != nil && !readVersion(then).isBeingDeleted() {
+	if err != nil && then != nil && !p.roots.readVersion(then).isBeingDeleted() {
 		return then, nil
 	}
 	return kv, err
@@ -173,7 +177,8 @@ func (p *planner) leaveOutDependents() {
 			case s.isRollout():
 				s.leaveQuietly(madeByControllers)
 			default:
-				s.refuse("it needs "+objectName(s.order.after[i].Key)+", which is not restored", s.manifest()...)
+				name := p.roots.objectName(s.order.after[i].Key)
+				s.refuse("it needs "+name+", which is not restored", s.manifest()...)
 			}
 			again = true
 		}

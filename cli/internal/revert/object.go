@@ -19,9 +19,6 @@ import (
 	"limpet/kubeobject"
 )
 
-// Registry begins the keys of Kubernetes.
-const Registry = "/registry/"
-
 // The folders of some resources. SpecialDefaultResourcePrefixes in Kubernetes has those that differ from their names.
 const (
 	namespaces  = "namespaces"
@@ -34,33 +31,30 @@ const (
 	nodes       = "minions"
 )
 
-func isRegistry(key string) bool { return strings.HasPrefix(key, Registry) }
-
-// NamespaceKey returns the key of a Namespace.
-func NamespaceKey(name string) string { return Registry + namespaces + "/" + name }
-
 // path has the parts of a key of Kubernetes. It is zero for other keys.
-type path struct{ resource, namespace, name string }
+type path struct{ root, resource, namespace, name string }
 
-// parsePath parses /registry/RESOURCE/[NAMESPACE/]NAME. RESOURCE has two parts for Services and Endpoints, and where
+// parsePath parses ROOT/RESOURCE/[NAMESPACE/]NAME. RESOURCE has two parts for Services and Endpoints, and where
 // it begins with a group. Groups of custom resources have a dot, and no name has a slash.
-func parsePath(key string) path {
-	rest, ok := strings.CutPrefix(key, Registry)
-	parts := strings.Split(rest, "/")
+func (r Roots) parsePath(key string) path {
+	root := r.of(key)
+	parts := strings.Split(key[len(root):], "/")
 	if len(parts) > 1 && (parts[0] == "services" || strings.Contains(parts[0], ".")) {
 		parts = slices.Replace(parts, 0, 2, parts[0]+"/"+parts[1])
 	}
 	switch {
-	case ok && len(parts) == 2:
-		return path{resource: parts[0], name: parts[1]}
-	case ok && len(parts) == 3:
-		return path{parts[0], parts[1], parts[2]}
+	case root != "" && len(parts) == 2:
+		return path{root: root, resource: parts[0], name: parts[1]}
+	case root != "" && len(parts) == 3:
+		return path{root, parts[0], parts[1], parts[2]}
 	}
 	return path{}
 }
 
+func (p path) namespaceKey() string { return p.root + namespaces + "/" + p.namespace }
+
 // serviceKey returns the key of the Service with the same name.
-func (p path) serviceKey() string { return Registry + services + "/" + p.namespace + "/" + p.name }
+func (p path) serviceKey() string { return p.root + services + "/" + p.namespace + "/" + p.name }
 
 // definitionKey returns the key of the definition of a custom resource, or "" for other resources.
 func (p path) definitionKey() string {
@@ -68,7 +62,7 @@ func (p path) definitionKey() string {
 	if _, isBuiltIn := builtIn()[p.resource]; isBuiltIn || !strings.Contains(group, ".") {
 		return ""
 	}
-	return Registry + definitions + "/" + plural + "." + group
+	return p.root + definitions + "/" + plural + "." + group
 }
 
 // version has what the rules need of one version of a key.
@@ -80,7 +74,7 @@ type version struct {
 	// object is empty unless the value is a readable object of Kubernetes.
 	*object
 	encryption string // names the key with which kube-apiserver has encrypted the value; else empty
-	isUnknown  bool   // it is binary, and neither encrypted nor a readable object
+	isUnknown  bool   // it is an object, but neither encrypted nor readable
 	// comparesVersions is true for a definition with a rule on how its objects may change.
 	comparesVersions bool
 	relatesFields    bool // it is a definition with a rule that may be about several fields
@@ -168,14 +162,14 @@ func (v *version) sharesKeyWith(other *version) bool {
 }
 
 // readVersion returns nil if kv is nil.
-func readVersion(kv *mvccpb.KeyValue) *version {
+func (r Roots) readVersion(kv *mvccpb.KeyValue) *version {
 	if kv == nil {
 		return nil
 	}
 	v := &version{modRevision: kv.ModRevision, lease: kv.Lease, size: len(kv.Value), object: noObject}
 	v.createRevision = kv.CreateRevision
 	content := kv.Value
-	if at := parsePath(string(kv.Key)); at != (path{}) {
+	if at := r.parsePath(string(kv.Key)); at != (path{}) {
 		v.encryption = string(encryptionPrefix.Find(kv.Value))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
@@ -189,10 +183,21 @@ func readVersion(kv *mvccpb.KeyValue) *version {
 			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
 			v.relatesFields = at.resource == definitions && schemaRule.Match(text)
 		}
-		v.isUnknown = !v.isObject() && v.encryption == "" && isBinary(kv.Value)
+		v.isUnknown = !v.isObject() && v.encryption == "" && r.isBinaryObject(at, kv.Value)
 	}
 	v.content = sha256.Sum256(content)
 	return v
+}
+
+// isBinaryObject reports whether a value begins as kube-apiserver's protobuf or CBOR does, or is binary and has the key
+// of an object in a cluster. Other binary values belong to an application.
+func (r Roots) isBinaryObject(at path, value []byte) bool {
+	if bytes.HasPrefix(value, []byte("k8s\x00")) || bytes.HasPrefix(value, []byte("\xd9\xd9\xf7")) {
+		return true
+	}
+	_, isBuiltIn := builtIn()[at.resource]
+	isResource := isBuiltIn || at.definitionKey() != ""
+	return isResource && slices.Contains(r, at.root) && isBinary(value)
 }
 
 func isBinary(value []byte) bool {
@@ -207,8 +212,8 @@ func (v *version) isKubernetes() bool {
 }
 
 // IsKubernetes reports whether the rules for Kubernetes apply to a key with this value.
-func IsKubernetes(kv *mvccpb.KeyValue) bool {
-	return readVersion(kv).isKubernetes()
+func (r Roots) IsKubernetes(kv *mvccpb.KeyValue) bool {
+	return r.readVersion(kv).isKubernetes()
 }
 
 // hash returns the content, which is zero for a key that does not exist.

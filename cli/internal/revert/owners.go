@@ -15,12 +15,12 @@ type owner struct {
 	step *Step // nil if the plan has none for it
 }
 
-// findOwners finds the objects, in the cluster or in the plan, that have the name of an owner of a step.
-func (p *planner) findOwners(ctx context.Context) error {
+// findOwners finds the objects below root, living or in the plan, that have the name of an owner of a step.
+func (p *planner) findOwners(ctx context.Context, root string) error {
 	owners := map[string][]owner{}
-	p.related.owners = owners
+	p.related.owners[root] = owners
 	for _, s := range p.steps {
-		if s.puts() {
+		if s.puts() && s.path.root == root {
 			for _, reference := range s.then.Metadata.OwnerReferences {
 				owners[reference.Name] = nil
 			}
@@ -30,19 +30,19 @@ func (p *planner) findOwners(ctx context.Context) error {
 		return nil
 	}
 	for _, s := range p.steps {
-		if others, wanted := owners[s.path.name]; wanted && s.Action == Create {
+		if others, wanted := owners[s.path.name]; wanted && s.Action == Create && s.path.root == root {
 			owners[s.path.name] = append(others, owner{s.path, s.then, s})
 		}
 	}
-	return eachKey(ctx, p.now, Registry, func(key string) error {
-		at := parsePath(key)
+	return eachKey(ctx, p.now, root, func(key string) error {
+		at := p.roots.parsePath(key)
 		others, wanted := owners[at.name]
 		if !wanted {
 			return nil
 		}
 		kv, err := get(ctx, p.now, key)
 		if kv != nil {
-			owners[at.name] = append(others, owner{at, readVersion(kv), p.byKey[key]})
+			owners[at.name] = append(others, owner{at, p.roots.readVersion(kv), p.byKey[key]})
 		}
 		return err
 	})
@@ -61,7 +61,7 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 	if !deletes {
 		return nil
 	}
-	return eachVersion(ctx, p.now, claims, func(key string, claim *version) bool {
+	return p.eachLiving(ctx, claims, func(key string, claim *version) bool {
 		for references := claim.Metadata.OwnerReferences; len(references) > 0; references = references[1:] {
 			s := byUID[references[0].UID]
 			if s == nil {
@@ -70,7 +70,8 @@ func (p *planner) keepOwnersOfClaims(ctx context.Context) error {
 			delete(byUID, references[0].UID) // objects may own each other
 			if s.Action == Delete {
 				s.leave("deleting it would also delete the claim " +
-					strings.TrimPrefix(key, Registry+claims+"/") + " and its data; back up the data, then use kubectl")
+					strings.TrimPrefix(key, s.path.root+claims+"/") +
+					" and its data; back up the data, then use kubectl")
 			}
 			references = append(references, s.now.Metadata.OwnerReferences...)
 		}
@@ -107,7 +108,7 @@ func (p *planner) checkOwners(ctx context.Context, s *Step) error {
 	}
 	hasOwner := false
 	for _, reference := range s.then.Metadata.OwnerReferences {
-		for _, o := range p.related.owners[reference.Name] {
+		for _, o := range p.related.owners[s.path.root][reference.Name] {
 			if !o.matches(reference, s.path.namespace) {
 				continue
 			}

@@ -102,8 +102,9 @@ type Plan struct {
 	// BeingDeletedThen is true if the scope is a namespace whose deletion had begun at the earlier point.
 	BeingDeletedThen bool
 
-	then Past
-	now  Cluster
+	then  Past
+	now   Cluster
+	roots Roots
 }
 
 // planner has what is needed while a plan is made.
@@ -114,13 +115,20 @@ type planner struct {
 	steps     []*Step
 	outside   []*Step // see addBelongings
 	byKey     map[string]*Step
+	stepRoots []string // of the steps that are objects
 	heldBytes int
 	related   related
 }
 
 // NewPlan returns the steps that make the keys of scope in now what they are in then. With keepNew, it deletes none.
 func NewPlan(ctx context.Context, scope Scope, keepNew bool, then Past, now Cluster) (*Plan, error) {
-	plan := &Plan{Routine: map[string]int{}, then: then, now: now}
+	if err := scope.FindRoot(ctx, then); err != nil { // the marker may have been deleted since
+		return nil, err
+	}
+	plan := &Plan{Routine: map[string]int{}, then: then, now: now, roots: scope.Roots}
+	if scope.Episode != nil {
+		plan.roots = slices.Concat(plan.roots, scope.Episode.roots)
+	}
 	p := &planner{Plan: plan, scope: scope, keepNew: keepNew, byKey: map[string]*Step{}}
 	if err := p.compare(ctx); err != nil {
 		return nil, err
@@ -164,13 +172,21 @@ func (p *planner) compare(ctx context.Context) error {
 			return p.add(ctx, string(then.Key), then, existed[string(then.Key)])
 		})
 	}
+	finder := rootFinder{roots: &p.roots}
 	err := p.eachPair(ctx, func(key string, then, now *mvccpb.KeyValue) error {
 		isInside := p.scope.has(key)
-		if isInside && p.scope.Namespace == "" || key == NamespaceKey(p.scope.Namespace) {
+		isNamed := isInside && p.scope.Namespace == ""
+		if isNamed || key == p.scope.NamespaceKey() {
 			p.ExistedThen, p.ExistsNow = p.ExistedThen || then != nil, p.ExistsNow || now != nil
 		}
-		switch what := neverReverted(key); {
-		case then != nil && now != nil && then.ModRevision == now.ModRevision:
+		isSame := then != nil && now != nil && then.ModRevision == now.ModRevision
+		if isInside && !isSame && !p.Partial {
+			if err := finder.find(ctx, key, p.now, p.then); err != nil {
+				return err
+			}
+		}
+		switch what := p.roots.neverReverted(key); {
+		case isSame:
 		case p.scope.changeOf(key).base > 0: // see addInterleaved
 		case !isInside && !p.mayBelong(key, now != nil):
 		case what != "" && !p.scope.IsOneKey():
@@ -231,8 +247,8 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	if err != nil || then == nil && now == nil {
 		return err
 	}
-	s := newStep(then, now)
-	if p.scope.Namespace != "" && key == NamespaceKey(p.scope.Namespace) {
+	s := p.newStep(then, now)
+	if p.scope.Namespace != "" && key == p.scope.NamespaceKey() {
 		p.BeingDeletedThen = s.then.isBeingDeleted()
 		p.ExistsNow = s.now != nil && !s.now.isBeingDeleted()
 	}
@@ -248,13 +264,13 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	}
 	if merged != nil {
 		then = &mvccpb.KeyValue{Key: now.Key, Value: merged, CreateRevision: now.CreateRevision, Lease: now.Lease}
-		s.then, s.value, s.Note = readVersion(then), merged, "its later changes are kept"
+		s.then, s.value, s.Note = p.roots.readVersion(then), merged, "its later changes are kept"
 	}
 	if s.Action == Change && s.then.content == s.now.content {
 		return nil
 	}
 	s.compareFields(then, now)
-	applyKubernetesRules(s)
+	p.applyKubernetesRules(s)
 	if then == nil && p.keepNew && !s.routine {
 		s.leaveQuietly("keys that are newer (--keep-new)")
 	}
@@ -277,8 +293,8 @@ func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, ex
 	return nil
 }
 
-func newStep(then, now *mvccpb.KeyValue) *Step {
-	s := &Step{then: readVersion(then), now: readVersion(now)}
+func (p *planner) newStep(then, now *mvccpb.KeyValue) *Step {
+	s := &Step{then: p.roots.readVersion(then), now: p.roots.readVersion(now)}
 	switch {
 	case now == nil:
 		s.Key, s.Action = string(then.Key), Create
@@ -287,7 +303,7 @@ func newStep(then, now *mvccpb.KeyValue) *Step {
 	default:
 		s.Key, s.Action = string(now.Key), Change
 	}
-	s.path = parsePath(s.Key)
+	s.path = p.roots.parsePath(s.Key)
 	return s
 }
 
@@ -301,6 +317,19 @@ func (s *Step) compareFields(then, now *mvccpb.KeyValue) {
 func (p *planner) insert(s *Step) {
 	p.steps = append(p.steps, s)
 	p.byKey[s.Key] = s
+	if s.path.root != "" && !slices.Contains(p.stepRoots, s.path.root) {
+		p.stepRoots = append(p.stepRoots, s.path.root)
+	}
+}
+
+// eachLiving calls eachVersion for each Kubernetes cluster that has steps.
+func (p *planner) eachLiving(ctx context.Context, resource string, fn func(key string, v *version) bool) error {
+	for _, root := range p.stepRoots {
+		if err := eachVersion(ctx, p.now, root, resource, fn); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // applyLeaseRules leaves out keys with a lease, unless the user has named the key. Such a key is often a lock: with

@@ -12,18 +12,19 @@ import (
 
 // related has what the rules have read about other keys than those of the steps.
 type related struct {
-	then        map[string]*mvccpb.KeyValue // the keys of relatedKeys
-	now         map[string]*version         // those of them that were asked for
-	definitions map[string]*version         // those of then, decoded
-	owners      map[string][]owner          // by name
-	addresses   map[string]string           // the key of the Service or Node that has an allocation now
-	unknownKeys map[string]bool             // by resource and key of encryption
+	then        map[string]*mvccpb.KeyValue   // the keys of relatedKeys
+	now         map[string]*version           // those of them that were asked for
+	definitions map[string]*version           // those of then, decoded
+	owners      map[string]map[string][]owner // by root and name
+	addresses   map[string]string             // by root and allocation: the key of its Service or Node
+	unknownKeys map[string]bool               // by root, resource and key of encryption
 }
 
 // relateAll applies the rules that need other keys, and finds the order of the steps.
 func (p *planner) relateAll(ctx context.Context) error {
 	p.related = related{then: map[string]*mvccpb.KeyValue{}, now: map[string]*version{}, unknownKeys: map[string]bool{}}
 	p.related.definitions = map[string]*version{}
+	p.related.owners = map[string]map[string][]owner{}
 	var keys []string
 	for _, s := range p.steps {
 		keys = append(keys, relatedKeys(s)...)
@@ -36,8 +37,8 @@ func (p *planner) relateAll(ctx context.Context) error {
 	if err == nil {
 		err = p.keepOwnersOfClaims(ctx)
 	}
-	if err == nil {
-		err = p.findOwners(ctx)
+	for i := 0; i < len(p.stepRoots) && err == nil; i++ {
+		err = p.findOwners(ctx, p.stepRoots[i])
 	}
 	for i := 0; i < len(p.steps) && err == nil; i++ { // the rules add steps
 		err = p.relate(ctx, p.steps[i])
@@ -54,13 +55,13 @@ func relatedKeys(s *Step) (keys []string) {
 		return keys
 	}
 	if s.path.namespace != "" {
-		keys = append(keys, NamespaceKey(s.path.namespace))
+		keys = append(keys, s.path.namespaceKey())
 	}
 	if key := s.path.definitionKey(); key != "" {
 		keys = append(keys, key)
 	}
 	if name := s.then.Spec.VolumeName; name != "" {
-		keys = append(keys, Registry+volumes+"/"+name)
+		keys = append(keys, s.path.root+volumes+"/"+name)
 	}
 	return keys
 }
@@ -92,7 +93,7 @@ func (p *planner) readNow(ctx context.Context, key string) (*version, error) {
 		if err != nil {
 			return nil, err
 		}
-		p.related.now[key] = readVersion(kv)
+		p.related.now[key] = p.roots.readVersion(kv)
 	}
 	return p.related.now[key], nil
 }
@@ -104,7 +105,8 @@ func (p *planner) checkEndpoints(ctx context.Context, s *Step) error {
 	}
 	key := s.path.serviceKey()
 	now, err := p.readNow(ctx, key)
-	if service := cmp.Or(readVersion(p.related.then[key]), now); service != nil && len(service.Spec.Selector) > 0 {
+	service := cmp.Or(p.roots.readVersion(p.related.then[key]), now)
+	if service != nil && len(service.Spec.Selector) > 0 {
 		s.leaveQuietly(madeByControllers)
 	}
 	return err
@@ -113,7 +115,7 @@ func (p *planner) checkEndpoints(ctx context.Context, s *Step) error {
 // checkContainers leaves out an object whose Namespace or definition is gone, and does not come back.
 func (p *planner) checkContainers(ctx context.Context, s *Step) error {
 	if s.puts() && s.path.namespace != "" {
-		key := NamespaceKey(s.path.namespace)
+		key := s.path.namespaceKey()
 		if gone, err := p.staysGone(ctx, key); gone || err != nil {
 			s.leave("its namespace is deleted: revert the namespace first", "revert", key)
 			return err
@@ -154,7 +156,7 @@ func (p *planner) checkDefinition(ctx context.Context, s *Step) error {
 		return err
 	}
 	if p.related.definitions[key] == nil {
-		p.related.definitions[key] = readVersion(p.related.then[key])
+		p.related.definitions[key] = p.roots.readVersion(p.related.then[key])
 	}
 	isChanged := definition.content != p.related.definitions[key].hash()
 	name := strings.TrimPrefix(s.then.APIVersion, groupOf(s.then.APIVersion))
@@ -175,10 +177,10 @@ func (p *planner) checkEncryption(ctx context.Context, s *Step) (err error) {
 	if !s.puts() {
 		return nil
 	}
-	name := s.path.resource + " " + s.then.encryption
+	name := s.path.root + s.path.resource + " " + s.then.encryption
 	if _, known := p.related.unknownKeys[name]; !known {
 		isUnknown := s.then.encryption != ""
-		err = eachVersion(ctx, p.now, s.path.resource, func(_ string, living *version) bool {
+		err = eachVersion(ctx, p.now, s.path.root, s.path.resource, func(_ string, living *version) bool {
 			isUnknown = !s.then.sharesKeyWith(living)
 			return isUnknown
 		})
@@ -202,18 +204,18 @@ func (p *planner) checkAddresses(ctx context.Context, s *Step) error {
 	}
 	var replaced []*Step
 	for _, address := range s.then.allocations() {
-		switch holder := p.related.addresses[address]; {
+		switch holder := p.related.addresses[s.path.root+address]; {
 		case holder == s.Key, holder == "" && s.path.resource == nodes:
 		case holder == "":
 			s.Note = "kube-apiserver marks its " + address + " as used within three minutes"
 		case s.path.resource == nodes: // kube-apiserver would accept its manifest
-			s.refuse(objectName(holder) + " has taken its " + address + ": restart the node's kubelet, which " +
-				"registers the node again")
+			s.refuse(p.roots.objectName(holder) + " has taken its " + address +
+				": restart the node's kubelet, which registers the node again")
 			return nil
 		case p.byKey[holder] != nil && p.byKey[holder].Action == Delete && strings.HasPrefix(address, "node port"):
 			replaced = append(replaced, p.byKey[holder])
 		default:
-			s.refuse(objectName(holder)+" has taken its "+address, s.manifest()...)
+			s.refuse(p.roots.objectName(holder)+" has taken its "+address, s.manifest()...)
 			return nil
 		}
 	}
@@ -232,11 +234,11 @@ func (p *planner) findAddresses(ctx context.Context) error {
 	p.related.addresses = map[string]string{}
 	add := func(key string, v *version) bool {
 		for _, address := range v.allocations() {
-			p.related.addresses[address] = key
+			p.related.addresses[p.roots.of(key)+address] = key
 		}
 		return true
 	}
-	return cmp.Or(eachVersion(ctx, p.now, services, add), eachVersion(ctx, p.now, nodes, add))
+	return cmp.Or(p.eachLiving(ctx, services, add), p.eachLiving(ctx, nodes, add))
 }
 
 // allocations returns the addresses and node ports of a Service or Node, as text for the user.
@@ -267,9 +269,9 @@ func (p *planner) bringAlong(ctx context.Context, s *Step, key string) error {
 		if now, err := p.readNow(ctx, key); then == nil || now != nil || err != nil {
 			return err
 		}
-		along = newStep(then, nil)
+		along = p.newStep(then, nil)
 		along.hold(then)
-		applyKubernetesRules(along)
+		p.applyKubernetesRules(along)
 		p.insert(along)
 	}
 	along.order = order{root: along}
@@ -284,12 +286,12 @@ func (p *planner) checkVolume(ctx context.Context, s *Step) error {
 		return nil
 	}
 	name := s.then.Spec.VolumeName
-	key := Registry + volumes + "/" + name
+	key := s.path.root + volumes + "/" + name
 	now, err := p.readNow(ctx, key)
 	if now == nil && s.isNeeded { // like the claim, it may have been deleted before the earlier point
 		p.related.then[key], _ = p.lastAlive(ctx, key, p.related.then[key], nil)
 	}
-	then := readVersion(p.related.then[key])
+	then := p.roots.readVersion(p.related.then[key])
 	switch {
 	case err != nil:
 	case now == nil && then != nil && then.Spec.PersistentVolumeReclaimPolicy != "Delete" && !then.isBeingDeleted():

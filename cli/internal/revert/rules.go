@@ -7,17 +7,20 @@ import (
 	"strings"
 )
 
-// bookkeeping matches the keys in which kube-apiserver and k3s keep their own state.
-var bookkeeping = regexp.MustCompile(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/)|` +
-	`/registry/(health$|(masterleases|peerserverleases|ranges)/)|` +
-	`/registry/(services/endpoints|endpointslices)/default/kubernetes$)`)
+// These match the keys in which kube-apiserver and k3s keep their own state: whole keys, and what follows a root.
+var (
+	bookkeeping     = regexp.MustCompile(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/))`)
+	rootBookkeeping = regexp.MustCompile(`^(health$|(masterleases|peerserverleases|ranges)/|` +
+		`(services/endpoints|endpointslices)/default/kubernetes$)`)
+)
 
 const madeByControllers = "objects that controllers maintain, such as their Pods"
 
 // neverReverted returns the description of a key that is left out whatever its value, or "".
-func neverReverted(key string) string {
-	switch resource := parsePath(key).resource; {
-	case bookkeeping.MatchString(key):
+func (r Roots) neverReverted(key string) string {
+	root := r.of(key)
+	switch resource := r.parsePath(key).resource; {
+	case bookkeeping.MatchString(key), root != "" && rootBookkeeping.MatchString(key[len(root):]):
 		return "internal keys of Kubernetes"
 	case resource == "events" || resource == "leases":
 		return "Events and Leases"
@@ -28,8 +31,8 @@ func neverReverted(key string) string {
 }
 
 // applyKubernetesRules applies the rules that need only the step's own key.
-func applyKubernetesRules(s *Step) {
-	switch what := neverReverted(s.Key); {
+func (p *planner) applyKubernetesRules(s *Step) {
+	switch what := p.roots.neverReverted(s.Key); {
 	case what != "":
 		s.leaveQuietly(what)
 	case !s.then.isKubernetes() && !s.now.isKubernetes():

@@ -179,7 +179,7 @@ func TestKubernetesRules(t *testing.T) {
 		"values in an unknown form": {shop,
 			keys{
 				"configmaps/shop/changed": thing, "secrets/shop/deleted": "k8s:zstd:\x28\xb5",
-				"roles/shop/a": "k8s\x00",
+				"roles/shop/a": "k8s\x00", rootMarker: kube("Namespace", uid(1)),
 			},
 			keys{"configmaps/shop/changed": "\x1f\x8b", "statefulsets/shop/new": "\xd9\xd9\xf7"},
 			[]string{"leave statefulsets/", "leave configmaps/", "leave roles/", "leave secrets/"}},
@@ -225,6 +225,7 @@ func TestKubernetesRules(t *testing.T) {
 			got = append(got, strings.TrimSpace(line))
 		}
 		plans[name] = strings.Join(got, "\n")
+		t.Run(name+" below another root", func(t *testing.T) { wantSameBelow(t, "/a.b/pods/", c.scope, then, now) })
 		t.Run(name, func(t *testing.T) {
 			if !slices.EqualFunc(got, c.want, strings.HasPrefix) {
 				t.Fatalf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(c.want, "\n"))
@@ -356,7 +357,7 @@ func TestOwnersComeFirst(t *testing.T) {
 			for range min(i, random.IntN(3)) {
 				n := random.IntN(i)
 				owners[key] = append(owners[key], made[n])
-				references = append(references, ownerText("Thing", parsePath(made[n]).name, n))
+				references = append(references, ownerText("Thing", Roots{}.parsePath(made[n]).name, n))
 			}
 			objects[key] = kube("Thing", uid(i)+`,"ownerReferences":[`+strings.Join(references, ",")+"]")
 			made = append(made, key)
@@ -443,7 +444,7 @@ func FuzzEdits(f *testing.F) {
 	f.Add([]byte(kube("Thing", uid(1)+ownedBy("Thing", "t", 2), `"spec":1`, `"status":"odd"`)))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		read := func(value []byte) *version {
-			return readVersion(&mvccpb.KeyValue{Key: []byte(Registry + "things/t"), Value: value})
+			return Roots{}.readVersion(&mvccpb.KeyValue{Key: []byte(Registry + "things/t"), Value: value})
 		}
 		if read(value).isObject() {
 			withoutVolume(value)

@@ -62,15 +62,20 @@ type Scope struct {
 	KeepsLater bool
 	// Alone leaves out what an object has owned, and what it needs.
 	Alone bool
+	// Roots has the root of Key or Namespace. A plan and a list find those of other keys.
+	Roots Roots
 }
+
+// NamespaceKey returns the key of s.Namespace.
+func (s Scope) NamespaceKey() string { return s.Roots.First() + namespaces + "/" + s.Namespace }
 
 // IsOneKey reports whether the user has named a single key.
 func (s Scope) IsOneKey() bool { return !s.Prefix && s.Namespace == "" && s.Key != "" }
 
 // Surroundings returns the keys that a plan may read. An object of Kubernetes may need any other.
 func (s Scope) Surroundings() Scope {
-	if s.Namespace != "" || isRegistry(s.Key) {
-		return Scope{Key: Registry, Prefix: true}
+	if s.Namespace != "" || s.Roots.of(s.Key) != "" {
+		return Scope{Key: s.Roots.First(), Prefix: true}
 	}
 	return Scope{Key: s.Key, Prefix: !s.IsOneKey()}
 }
@@ -80,7 +85,7 @@ func (s Scope) has(key string) bool {
 		return s.Episode.has(key)
 	}
 	if s.Namespace != "" {
-		return key == NamespaceKey(s.Namespace) || parsePath(key).namespace == s.Namespace
+		return key == s.NamespaceKey() || s.Roots.parsePath(key).namespace == s.Namespace
 	}
 	return key == s.Key || s.Prefix && strings.HasPrefix(key, s.Key)
 }
@@ -97,7 +102,7 @@ func (s Scope) changeOf(key string) keyChange {
 func (s Scope) Range() (key, end string) {
 	switch {
 	case s.Namespace != "":
-		return Registry, clientv3.GetPrefixRangeEnd(Registry)
+		return s.Roots.First(), clientv3.GetPrefixRangeEnd(s.Roots.First())
 	case s.IsOneKey():
 		return s.Key, ""
 	}
@@ -150,14 +155,14 @@ func eachKey(ctx context.Context, state State, prefix string, fn func(key string
 }
 
 // eachVersion calls fn for the objects of a resource, until it returns false.
-func eachVersion(ctx context.Context, state State, resource string, fn func(key string, v *version) bool) error {
+func eachVersion(ctx context.Context, state State, root, resource string, fn func(key string, v *version) bool) error {
 	more := true
-	return eachKey(ctx, state, Registry+resource+"/", func(key string) error {
+	return eachKey(ctx, state, root+resource+"/", func(key string) error {
 		if !more {
 			return nil
 		}
 		kv, err := get(ctx, state, key)
-		more = kv == nil || fn(key, readVersion(kv))
+		more = kv == nil || fn(key, Roots{root}.readVersion(kv))
 		return err
 	})
 }

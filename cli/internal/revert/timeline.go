@@ -26,6 +26,7 @@ type Episode struct {
 
 	keys              map[string]keyChange
 	first             string // key
+	roots             Roots  // has that of first, if it has one
 	writer            string
 	isDeletion        bool
 	isCopy            bool
@@ -55,7 +56,7 @@ func (e *Episode) String() string {
 		count := plural.Count(len(e.keys), "object")
 		return fmt.Sprintf("helm %s %s -n %s: %s", e.command, e.release.name, e.release.namespace, count)
 	}
-	what := objectName(e.first)
+	what := e.roots.objectName(e.first)
 	if len(e.keys) > 1 {
 		what += fmt.Sprintf(" and %d more", len(e.keys)-1)
 	}
@@ -114,8 +115,8 @@ type timeline struct {
 	episodes []*Episode // the oldest first
 
 	scope Scope
-	last  *Episode             // has the last change
-	runs  map[release]*Episode // the last of each release
+	last  *Episode                   // has the last change
+	runs  map[rootedRelease]*Episode // the last of each release
 	// lastOf has the last episode of each program, so that a write of an operator divides no run of kubectl.
 	lastOf map[string]*Episode
 	// deletedBy has the episodes that have deleted objects, by the keys and by the UIDs of these.
@@ -124,7 +125,8 @@ type timeline struct {
 
 func newTimeline(scope Scope) *timeline {
 	return &timeline{
-		scope: scope, runs: map[release]*Episode{}, deletedBy: map[string]*Episode{}, lastOf: map[string]*Episode{},
+		scope: scope, runs: map[rootedRelease]*Episode{},
+		deletedBy: map[string]*Episode{}, lastOf: map[string]*Episode{},
 	}
 }
 
@@ -139,7 +141,8 @@ func (t *timeline) add(c *change) {
 	if !isKnown && c.before != nil && c.before.modRevision >= e.Revision {
 		last.base = c.before.modRevision
 	}
-	last.isCreation = last.isCreation || !isKnown && c.before == nil && isRegistry(c.key)
+	createsObject := !isKnown && c.before == nil && c.root() != ""
+	last.isCreation = last.isCreation || createsObject
 	last.rev, last.content = c.rev, contentHash{}
 	if !c.isDeletion() {
 		last.content = c.after.content
@@ -172,7 +175,7 @@ func (t *timeline) episodeOf(c *change) *Episode {
 	case run != nil:
 		run.isPending = true
 		return run
-	case !last.isRecent(c) || last.command != "" || isRegistry(last.first) != isRegistry(c.key):
+	case !last.isRecent(c) || last.command != "" || last.roots.of(last.first) != c.root():
 		return t.begin(c)
 	}
 	// A write shows no writer if it only removes fields, or if the object is encrypted or has only a name.
@@ -203,7 +206,7 @@ func (t *timeline) causeOf(c *change) *Episode {
 	if !c.isDeletion() {
 		return nil
 	}
-	cause := cmp.Or(t.deletedBy[NamespaceKey(c.path.namespace)], t.deletedBy[c.path.definitionKey()])
+	cause := cmp.Or(t.deletedBy[c.path.namespaceKey()], t.deletedBy[c.path.definitionKey()])
 	for _, owner := range c.object().Metadata.OwnerReferences {
 		cause = cmp.Or(cause, t.deletedBy[owner.UID])
 	}
@@ -216,7 +219,7 @@ func (t *timeline) causeOf(c *change) *Episode {
 func (t *timeline) begin(c *change) *Episode {
 	e := &Episode{
 		Revision: c.rev, Time: c.time, keys: map[string]keyChange{},
-		first: c.key, writer: c.writer, isDeletion: c.isDeletion(),
+		first: c.key, roots: c.roots, writer: c.writer, isDeletion: c.isDeletion(),
 	}
 	t.episodes = append(t.episodes, e)
 	return e

@@ -7,8 +7,9 @@ import (
 
 // mayBelong reports whether a key outside the scope may belong to objects in it.
 func (p *planner) mayBelong(key string, existsNow bool) bool {
-	at := parsePath(key)
-	isCandidate := at != (path{}) && at.resource != "pods" && neverReverted(key) == "" && len(p.outside) < MaxSteps
+	at := p.roots.parsePath(key)
+	isCandidate := at != (path{}) && at.resource != "pods" && p.roots.neverReverted(key) == "" &&
+		len(p.outside) < MaxSteps
 	return isCandidate && (!existsNow || p.scope.Namespace != "")
 }
 
@@ -49,7 +50,8 @@ func (p *planner) keepReplacements() {
 	for _, s := range p.steps {
 		removes := s.Action == Delete && !s.order.isFollowed || s.Action == Change && s.path.isRecord()
 		if key := refused[s.path.namespace]; key != "" && removes && s.now.isKubernetes() {
-			s.leave("it is kept, since " + objectName(key) + " is not reverted and may need it; use kubectl or Helm")
+			s.leave("it is kept, since " + p.roots.objectName(key) +
+				" is not reverted and may need it; use kubectl or Helm")
 		}
 	}
 }
