@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -140,7 +141,9 @@ func (r *reverter) scopeOfRow(e *revert.Episode) revert.Scope {
 
 func (r *reverter) asJSON() bool { return r.c.String("output") == "json" }
 
-var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
+var namespaceName = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
+})
 
 func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	scope := revert.Scope{Key: strings.Join(args, ""), Prefix: c.Bool("prefix"), Namespace: c.String("namespace")}
@@ -153,7 +156,7 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 		return scope, errors.New("--change replaces --namespace, unless you also name an object")
 	case c.IsSet("namespace") && (scope.Prefix || len(args) > 0 && strings.Count(scope.Key, "/") != 1):
 		return scope, errors.New("--namespace replaces KEY and --prefix; name one object as in deployment/web -n shop")
-	case c.IsSet("namespace") && !namespaceName.MatchString(scope.Namespace):
+	case c.IsSet("namespace") && !namespaceName().MatchString(scope.Namespace):
 		return scope, cmdline.InvalidValue("namespace", scope.Namespace, "the name of a namespace, such as default")
 	case scope.Namespace == "" && (len(args) == 0 || scope.Key == "" && !scope.Prefix):
 		return scope, errors.New("say what to revert: KEY, --prefix KEY or --namespace NAME; see limpet revert --help")

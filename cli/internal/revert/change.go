@@ -3,7 +3,6 @@ package revert
 import (
 	"bytes"
 	"cmp"
-	"regexp"
 	"slices"
 	"time"
 )
@@ -20,16 +19,16 @@ type change struct {
 
 // The names of programs in managedFields.
 var (
-	partOfKubernetes = regexp.MustCompile(`^(kube-|kubelet$|k3s|rke2|deploy@|cloud-controller-manager$|` +
+	partOfKubernetes = lazyRegexp(`^(kube-|kubelet$|k3s|rke2|deploy@|cloud-controller-manager$|` +
 		`clusterrole-aggregation-controller$|api-priority-and-fairness-)`)
-	usedByPeople = regexp.MustCompile(`^(kubectl|helm$|$)`)
+	usedByPeople = lazyRegexp(`^(kubectl|helm$|$)`)
 )
 
 func (c *change) root() string { return c.roots.of(c.key) }
 
 // program returns the writer, or "" if that is a tool for people or not known.
 func (c *change) program() string {
-	if usedByPeople.MatchString(c.writer) {
+	if usedByPeople().MatchString(c.writer) {
 		return ""
 	}
 	return c.writer
@@ -101,7 +100,7 @@ func (c *change) staysControlled(value []byte) bool {
 func (c *change) isAutomatic() bool {
 	v, isProgram := c.object(), c.program() != ""
 	isOperator := isProgram && v.hasController()
-	if isOperator || partOfKubernetes.MatchString(c.writer) || v.lease != 0 || v.Metadata.Labels.Automanaged != "" {
+	if isOperator || partOfKubernetes().MatchString(c.writer) || v.lease != 0 || v.Metadata.Labels.Automanaged != "" {
 		return true
 	}
 	if slices.Contains(controlledResources, c.path.resource) {
@@ -119,4 +118,4 @@ func (c *change) isAutomatic() bool {
 	return slices.Contains([]string{"certificatesigningrequests", "volumeattachments", "csinodes"}, c.path.resource)
 }
 
-func (m manager) isKubernetes() bool { return partOfKubernetes.MatchString(m.Manager) }
+func (m manager) isKubernetes() bool { return partOfKubernetes().MatchString(m.Manager) }

@@ -2,7 +2,6 @@ package revert
 
 import (
 	"cmp"
-	"regexp"
 	"strings"
 )
 
@@ -15,10 +14,10 @@ type rootedRelease struct {
 	release
 }
 
-var recordName = regexp.MustCompile(`^sh\.helm\.release\.v1\.(.+)\.v\d+$`)
+var recordName = lazyRegexp(`^sh\.helm\.release\.v1\.(.+)\.v\d+$`)
 
 // isRecord reports whether Helm keeps a version of a release in this key.
-func (p path) isRecord() bool { return recordName.MatchString(p.name) }
+func (p path) isRecord() bool { return recordName().MatchString(p.name) }
 
 // release returns the release to which an object belongs; zero if there is none.
 func (v *version) release() release {
@@ -70,7 +69,7 @@ func (e *Episode) isRunning(c *change) bool {
 
 // runOfRecord returns the run that has changed a record. It may begin or end that run.
 func (t *timeline) runOfRecord(c *change) *Episode {
-	name := release{c.path.namespace, recordName.FindStringSubmatch(c.path.name)[1]}
+	name := release{c.path.namespace, recordName().FindStringSubmatch(c.path.name)[1]}
 	e := t.runs[rootedRelease{c.root(), name}]
 	goesOn := e.isRunning(c) || e.isRecent(c) && (c.after != nil || e.command == "uninstall")
 	command := c.beginsCommand(goesOn)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -118,18 +117,20 @@ func unitsOf(object any) [2]string {
 	for _, name := range []string{"template", "replicas", "paused", "suspend", "unschedulable", "taints"} {
 		delete(spec, name)
 	}
-	withoutImages := func(tree map[string]any) string { return imageField.ReplaceAllString(string(treeText(tree)), "") }
+	withoutImages := func(tree map[string]any) string {
+		return imageField().ReplaceAllString(string(treeText(tree)), "")
+	}
 	return [2]string{withoutImages(pod), withoutImages(rest)}
 }
 
 var (
 	// maintainedField matches the fields that follow each write. They have no conflicts.
-	maintainedField = regexp.MustCompile(`^\.(status|metadata\.(generation|annotations\.(` +
+	maintainedField = lazyRegexp(`^\.(status|metadata\.(generation|annotations\.(` +
 		`kubectl\.kubernetes\.io/last-applied-configuration|deployment\.kubernetes\.io/revision|` +
 		`deprecated\.daemonset\.template\.generation)))$`)
 	// optionalMap matches the maps that are left out if they are empty.
-	optionalMap = regexp.MustCompile(`\.(labels|annotations|data|binaryData)$`)
-	imageField  = regexp.MustCompile(`"image":"[^"]*"`)
+	optionalMap = lazyRegexp(`\.(labels|annotations|data|binaryData)$`)
+	imageField  = lazyRegexp(`"image":"[^"]*"`)
 )
 
 // merger is a three-way merge of trees of JSON.
@@ -144,7 +145,7 @@ func (m *merger) merge(path string, then, after, now any) any {
 		return then
 	case path == ".metadata.managedFields":
 		return mergeManagers(then, after, now)
-	case maintainedField.MatchString(path):
+	case maintainedField().MatchString(path):
 		return now
 	}
 	thenMap, _ := then.(map[string]any)
@@ -152,7 +153,7 @@ func (m *merger) merge(path string, then, after, now any) any {
 	nowMap, _ := now.(map[string]any)
 	areMaps := thenMap != nil && afterMap != nil && nowMap != nil
 	switch names := namesIn(now); {
-	case areMaps, optionalMap.MatchString(path) && !slices.ContainsFunc([]any{then, after, now}, isOtherThanMap):
+	case areMaps, optionalMap().MatchString(path) && !slices.ContainsFunc([]any{then, after, now}, isOtherThanMap):
 		return m.mergeMaps(path, thenMap, afterMap, nowMap)
 	case names != nil && slices.Equal(namesIn(then), names) && slices.Equal(namesIn(after), names):
 		merged := slices.Clone(now.([]any))
@@ -179,7 +180,7 @@ func (m *merger) mergeMaps(path string, then, after, now map[string]any) any {
 			delete(merged, name)
 		}
 	}
-	if len(merged) == 0 && optionalMap.MatchString(path) {
+	if len(merged) == 0 && optionalMap().MatchString(path) {
 		return nil
 	}
 	return merged

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -152,9 +151,9 @@ var noObject = new(object)
 
 // encryptionPrefix matches the provider, its version and the name of its key. That name may have colons, as in k3s.
 // So the match may also have the first bytes of the encrypted data.
-var encryptionPrefix = regexp.MustCompile(`^k8s:enc:[ -~]+:`)
+var encryptionPrefix = lazyRegexp(`^k8s:enc:[ -~]+:`)
 
-var schemaRule = regexp.MustCompile(`"(x-kubernetes-validations|oneOf|not)":`)
+var schemaRule = lazyRegexp(`"(x-kubernetes-validations|oneOf|not)":`)
 
 // sharesKeyWith reports whether v is encrypted with the key of other, or neither is encrypted.
 func (v *version) sharesKeyWith(other *version) bool {
@@ -170,7 +169,7 @@ func (r Roots) readVersion(kv *mvccpb.KeyValue) *version {
 	v.createRevision = kv.CreateRevision
 	content := kv.Value
 	if at := r.parsePath(string(kv.Key)); at != (path{}) {
-		v.encryption = string(encryptionPrefix.Find(kv.Value))
+		v.encryption = string(encryptionPrefix().Find(kv.Value))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
 			// A custom resource may have one of these fields with another type. Unmarshal then skips only that.
@@ -181,7 +180,7 @@ func (r Roots) readVersion(kv *mvccpb.KeyValue) *version {
 				v.findNeeds(at, tree["spec"])
 			}
 			v.comparesVersions = bytes.Contains(text, []byte("oldSelf"))
-			v.relatesFields = at.resource == definitions && schemaRule.Match(text)
+			v.relatesFields = at.resource == definitions && schemaRule().Match(text)
 		}
 		v.isUnknown = !v.isObject() && v.encryption == "" && r.isBinaryObject(at, kv.Value)
 	}

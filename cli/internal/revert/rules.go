@@ -2,15 +2,14 @@ package revert
 
 import (
 	"cmp"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 // These match the keys in which kube-apiserver and k3s keep their own state: whole keys, and what follows a root.
 var (
-	bookkeeping     = regexp.MustCompile(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/))`)
-	rootBookkeeping = regexp.MustCompile(`^(health$|(masterleases|peerserverleases|ranges)/|` +
+	bookkeeping     = lazyRegexp(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/))`)
+	rootBookkeeping = lazyRegexp(`^(health$|(masterleases|peerserverleases|ranges)/|` +
 		`(services/endpoints|endpointslices)/default/kubernetes$)`)
 )
 
@@ -20,7 +19,7 @@ const madeByControllers = "objects that controllers maintain, such as their Pods
 func (r Roots) neverReverted(key string) string {
 	root := r.of(key)
 	switch resource := r.parsePath(key).resource; {
-	case bookkeeping.MatchString(key), root != "" && rootBookkeeping.MatchString(key[len(root):]):
+	case bookkeeping().MatchString(key), root != "" && rootBookkeeping().MatchString(key[len(root):]):
 		return "internal keys of Kubernetes"
 	case resource == "events" || resource == "leases":
 		return "Events and Leases"
