@@ -54,7 +54,7 @@ func (q *request) clusterPage() (*page, error) {
 	r, stats := q.cfg.Report(q.http.Context()), q.cfg.Store.Stats()
 	slices.SortStableFunc(r.Members, func(a, b cluster.MemberReport) int { return cmp.Compare(a.Name, b.Name) })
 	v := &clusterView{
-		Report: r, Backup: r.ShippingMember(), SnapshotSchedule: q.cfg.SnapshotSchedule,
+		Report: r, Backup: shownShipper(r), SnapshotSchedule: q.cfg.SnapshotSchedule,
 		Keys: int64(stats.Keys), Revision: q.cfg.Store.Rev(), Size: stats.Size, Quota: q.cfg.API.QuotaBytes(),
 	}
 	v.ScheduleText = scheduleText(v.SnapshotSchedule, time.Now().Format("MST"))

@@ -42,10 +42,25 @@ func k3sTile(r *cluster.Report) tile {
 	return tile{ID: "k3s", Title: "k3s servers", Value: value, Detail: "with a running API server", Level: level}
 }
 
+// shownShipper returns the member that uploads the backup, or nil. It omits a lag within the interval: Kubernetes
+// writes all the time, so a healthy backup nearly always has one.
+func shownShipper(r *cluster.Report) *cluster.MemberReport {
+	m := r.ShippingMember()
+	if m == nil {
+		return nil
+	}
+	shown, b := *m, *m.Backup
+	if b.Shipping && b.Error == "" && b.Revision > 0 && b.LagMs <= b.IntervalMs {
+		b.LagMs = 0
+	}
+	shown.Backup = &b
+	return &shown
+}
+
 func backupTile(r *cluster.Report) tile {
 	t := tile{ID: "backup", Title: "Backup", Value: "None", Detail: "no continuous backup"}
 	t.Level = levelOf(r, func(f finding.Finding) bool { return f.Topic == finding.Backup })
-	m := r.ShippingMember()
+	m := shownShipper(r)
 	if m == nil && r.Backup == nil {
 		return t
 	}

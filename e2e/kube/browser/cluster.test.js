@@ -11,7 +11,8 @@ test("the first page shows members and charts, and refreshes itself", async (pag
   await until(async () => assert.equal(await page.innerText(".member:has(.role:text-is('leader')) h3"), await findLeader()));
   assert.equal(await page.title(), "✓ Healthy – limpet on board1");
   await see(page, "#loss-tile", /Yes\s+1 member may fail/);
-  await see(page, "#backup-tile", /Up to date|behind/);
+  await see(page, "#backup-tile", /Up to date/);
+  await see(page, "#backup", /It is up to date/);
   await see(page, "#backup", /It reaches back to 20/);
   await see(page, "#card-tile", /Written per day\s+([\d.,]+\s\w*B\s+by board\d|Not known)/i);
   await see(page, "#log", /\d\d:\d\d:\d\d GMT.*leader/s);
