@@ -47,6 +47,7 @@ type memberView struct {
 	Lag, Contact, Disk             string
 	WitnessLog, Damage             string
 	Console                        string // URL; empty if other machines cannot reach it
+	Address                        string // of its peer port: the one in use, or else the advertised one
 	Self                           bool
 }
 
@@ -101,6 +102,10 @@ func (q *request) charts(r *cluster.Report, quota int64) *chartsView {
 
 func newMemberView(r *cluster.Report, m cluster.MemberReport) memberView {
 	v := memberView{Name: cmp.Or(m.Name, m.ID), ID: m.ID, Role: m.Role, State: m.State(), Version: cmp.Or(m.Version, "–"), Lag: "–", Contact: "–", Disk: "–", Self: m.ID == r.Member}
+	v.Address = m.Address
+	if advertised, err := url.Parse(cmp.Or(m.PeerURLs...)); err == nil && v.Address == "" {
+		v.Address = advertised.Host
+	}
 	if !m.IsWitness() && (m.Answers || m.Index > 0) {
 		v.Lag = countText(int64(m.Lag))
 	}

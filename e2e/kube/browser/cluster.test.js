@@ -8,6 +8,9 @@ test("the first page shows members and charts, and refreshes itself", async (pag
   assert.equal(page.url(), ui(""));
   await see(page, "#verdict", /healthy/);
   assert.deepEqual(await page.locator(".member h3").allInnerTexts(), ["board1", "board2", "board3"]);
+  const addresses = await page.locator(".member .address").allInnerTexts();
+  assert.equal(new Set(addresses).size, 3);
+  for (const address of addresses) assert.match(address, /^127\.0\.0\.1:\d+$/);
   await until(async () => assert.equal(await page.innerText(".member:has(.role:text-is('leader')) h3"), await findLeader()));
   assert.equal(await page.title(), "✓ Healthy – limpet on board1");
   await see(page, "#loss-tile", /Yes\s+1 member may fail/);
