@@ -94,9 +94,11 @@ var allowedImports = []importRule{
 		"cli/printer", "cli/serverflags", "cli/cmdline", "server", "api/keyhistory", "archive", "backup", "cluster",
 		"sqlstore", "internal/jsonyaml", "internal/memory", "cli/internal/revert", "internal/plural",
 		"internal/revtime",
-		"cli/internal/program",
+		"cli/internal/program", "cli/internal/lazy",
 	}},
-	{"cli/internal/revert", []string{"kubeobject", "internal/wait", "internal/plural"}},
+	{"cli/internal/revert", []string{
+		"kubeobject", "internal/wait", "internal/plural", "cli/internal/lazy",
+	}},
 	{"cli/internal/backupplace", []string{
 		"cli/internal/k3s",
 		"cli/connect", "cli/printer", "cli/serverflags", "cli/cmdline", "server", "archive", "backup",

@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -20,6 +18,7 @@ import (
 	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/lazy"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/revert"
 	"limpet/cli/printer"
@@ -141,9 +140,7 @@ func (r *reverter) scopeOfRow(e *revert.Episode) revert.Scope {
 
 func (r *reverter) asJSON() bool { return r.c.String("output") == "json" }
 
-var namespaceName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
-})
+var namespaceName = lazy.Regexp(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
 
 func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	scope := revert.Scope{Key: strings.Join(args, ""), Prefix: c.Bool("prefix"), Namespace: c.String("namespace")}

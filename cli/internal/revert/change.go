@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"limpet/cli/internal/lazy"
 )
 
 // change is one write or deletion of a key.
@@ -19,9 +21,9 @@ type change struct {
 
 // The names of programs in managedFields.
 var (
-	partOfKubernetes = lazyRegexp(`^(kube-|kubelet$|k3s|rke2|deploy@|cloud-controller-manager$|` +
+	partOfKubernetes = lazy.Regexp(`^(kube-|kubelet$|k3s|rke2|deploy@|cloud-controller-manager$|` +
 		`clusterrole-aggregation-controller$|api-priority-and-fairness-)`)
-	usedByPeople = lazyRegexp(`^(kubectl|helm$|$)`)
+	usedByPeople = lazy.Regexp(`^(kubectl|helm$|$)`)
 )
 
 func (c *change) root() string { return c.roots.of(c.key) }

@@ -3,6 +3,8 @@ package revert
 import (
 	"cmp"
 	"strings"
+
+	"limpet/cli/internal/lazy"
 )
 
 // release names a release of Helm.
@@ -14,7 +16,7 @@ type rootedRelease struct {
 	release
 }
 
-var recordName = lazyRegexp(`^sh\.helm\.release\.v1\.(.+)\.v\d+$`)
+var recordName = lazy.Regexp(`^sh\.helm\.release\.v1\.(.+)\.v\d+$`)
 
 // isRecord reports whether Helm keeps a version of a release in this key.
 func (p path) isRecord() bool { return recordName().MatchString(p.name) }

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"limpet/cli/internal/lazy"
 	"limpet/kubeobject"
 )
 
@@ -125,12 +126,12 @@ func unitsOf(object any) [2]string {
 
 var (
 	// maintainedField matches the fields that follow each write. They have no conflicts.
-	maintainedField = lazyRegexp(`^\.(status|metadata\.(generation|annotations\.(` +
+	maintainedField = lazy.Regexp(`^\.(status|metadata\.(generation|annotations\.(` +
 		`kubectl\.kubernetes\.io/last-applied-configuration|deployment\.kubernetes\.io/revision|` +
 		`deprecated\.daemonset\.template\.generation)))$`)
 	// optionalMap matches the maps that are left out if they are empty.
-	optionalMap = lazyRegexp(`\.(labels|annotations|data|binaryData)$`)
-	imageField  = lazyRegexp(`"image":"[^"]*"`)
+	optionalMap = lazy.Regexp(`\.(labels|annotations|data|binaryData)$`)
+	imageField  = lazy.Regexp(`"image":"[^"]*"`)
 )
 
 // merger is a three-way merge of trees of JSON.

@@ -15,6 +15,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"limpet/cli/internal/lazy"
 	"limpet/kubeobject"
 )
 
@@ -151,9 +152,9 @@ var noObject = new(object)
 
 // encryptionPrefix matches the provider, its version and the name of its key. That name may have colons, as in k3s.
 // So the match may also have the first bytes of the encrypted data.
-var encryptionPrefix = lazyRegexp(`^k8s:enc:[ -~]+:`)
+var encryptionPrefix = lazy.Regexp(`^k8s:enc:[ -~]+:`)
 
-var schemaRule = lazyRegexp(`"(x-kubernetes-validations|oneOf|not)":`)
+var schemaRule = lazy.Regexp(`"(x-kubernetes-validations|oneOf|not)":`)
 
 // sharesKeyWith reports whether v is encrypted with the key of other, or neither is encrypted.
 func (v *version) sharesKeyWith(other *version) bool {

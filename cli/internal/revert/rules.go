@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"limpet/cli/internal/lazy"
 )
 
 // These match the keys in which kube-apiserver and k3s keep their own state: whole keys, and what follows a root.
 var (
-	bookkeeping     = lazyRegexp(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/))`)
-	rootBookkeeping = lazyRegexp(`^(health$|(masterleases|peerserverleases|ranges)/|` +
+	bookkeeping     = lazy.Regexp(`^(compact_rev_key$|/bootstrap/[0-9a-f]{12}$|k3s/(apiaddresses$|etcd/))`)
+	rootBookkeeping = lazy.Regexp(`^(health$|(masterleases|peerserverleases|ranges)/|` +
 		`(services/endpoints|endpointslices)/default/kubernetes$)`)
 )
 
