@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/lazy"
+	"limpet/cluster"
 	"limpet/server"
 )
 
@@ -49,16 +51,15 @@ var rpcPrefix = lazy.Regexp(`^rpc error: code = \w+ desc = (etcdserver: )?`)
 func leaveLocally(c *cli.Context, dir string) error {
 	admin := server.AdminOf(dir)
 	ctx, cancel := context.WithTimeout(c.Context, c.Duration("timeout"))
-	defer cancel()
-	report, err := admin.Report(ctx)
-	if err != nil {
-		return err
-	}
-	votes := change.MemberVotes(report)
+	report, _ := admin.Report(ctx) // Leave returns the error, unless the member has left already
+	cancel()
+	votes := change.MemberVotes(cmp.Or(report, new(cluster.Report)))
 	if len(votes.Missing) > 0 && votes.Total-len(votes.Missing) <= votes.Total/2 {
 		return fmt.Errorf("the cluster has no quorum without %s. Start what is off, "+
 			"or see limpet help board-died", strings.Join(votes.Missing, " and "))
 	}
+	ctx, cancel = context.WithTimeout(c.Context, c.Duration("timeout"))
+	defer cancel()
 	switch err := admin.Leave(ctx); {
 	case errors.Is(err, server.ErrOnlyMember) && c.Bool("unless-only"):
 		return nil
@@ -70,7 +71,7 @@ func leaveLocally(c *cli.Context, dir string) error {
 	case err != nil:
 		return errors.New(rpcPrefix().ReplaceAllString(err.Error(), "the cluster has not confirmed the removal: "))
 	}
-	_, err = fmt.Fprintln(c.App.Writer, "the member has left the cluster and stops; you can delete its data")
+	_, err := fmt.Fprintln(c.App.Writer, "the member has left the cluster and stops; you can delete its data")
 	if node := change.FindNodeIn(dir); node != nil && servesK3s(node) {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "limpet: warning: k3s on this machine does not work without this member. "+
 			"Run k3s-uninstall.sh, or bring the member back with: sudo limpet member rejoin")
