@@ -42,7 +42,9 @@ func Output(ctx context.Context, args ...string) (string, error) {
 	// Only ctx may end the program. Otherwise Ctrl-C would also interrupt the steps that a caller must finish.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	text, err := cmd.Output()
-	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
+		err = context.Cause(ctx)
+	} else if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(exit.Stderr))
 	} else if errors.Is(err, exec.ErrWaitDelay) {
 		err = nil
