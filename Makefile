@@ -156,7 +156,7 @@ e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients o
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
 
 e2e-install: ## install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
-	cd e2e && $(GO) test -parallel 4 -count=1 -timeout 60m -v ./install # machines mostly wait
+	cd e2e && $(GO) test -parallel 4 -count=1 -timeout 80m -v ./install # machines mostly wait
 
 e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
 	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
