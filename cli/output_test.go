@@ -58,7 +58,7 @@ func TestOutputIsChecked(t *testing.T) {
 	}
 	slices.Sort(refusing)
 	const want = "compact,config set,config show," +
-		"console,del,diff,doctor,get,history,k3s add-node," +
+		"console,del,diff,doctor,get,history,k3s add-node,k3s reset," +
 		"k3s setup,put,revert,sql,status,undelete,version,wear,witness status"
 	if got := strings.Join(refusing, ","); got != want {
 		t.Errorf("these commands refuse an unknown value:\n got %s\nwant %s", got, want)

@@ -86,7 +86,7 @@ func (m *Machine) interrupt(c nodeChange) {
 	ofSecond, _ := m.disturb(c, 0, hangUp, "2>&1 | true")
 	m.checkBothServe()
 	if !isDone(0) || strings.Count(ofSecond, "another command is changing") != c.steps {
-		m.t.Errorf("%s must finish after a hang-up, and refuse a second command at each of %d steps", c.command, c.steps)
+		m.t.Errorf("%s must finish after a hang-up, and refuse a second command at all %d steps", c.command, c.steps)
 	}
 }
 

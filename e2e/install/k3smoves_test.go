@@ -19,7 +19,6 @@ import (
 
 	"limpet/e2e/guide"
 	"limpet/e2e/pki"
-	"limpet/server"
 )
 
 const (

@@ -61,7 +61,7 @@ func (c installation) hasFailedToJoin(r *cluster.Report) bool {
 	return c.waitsToJoin(r) && (shouldJoin || othertoken.IsIn(r.Waiting, othertoken.Refusals...))
 }
 
-// checkAdmitted returns an error if a node of --join is proven to have another token. One that is silent may come later.
+// checkAdmitted returns an error if a node of --join is proven to have another token. A silent one may come later.
 func (c installation) checkAdmitted(r *cluster.Report) error {
 	isRefused := othertoken.IsIn(r.Waiting,
 		othertoken.Peer, othertoken.Gossip, othertoken.PlainGossip, othertoken.EncryptedGossip)

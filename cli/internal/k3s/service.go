@@ -128,7 +128,8 @@ func (s *service) readUnit(root, name string) (args []string) {
 	for _, file := range unitFiles(root, name) {
 		s.unit = cmp.Or(s.unit, file)
 		data, _ := textfile.Read(file) // only root may read some of them
-		for _, option := range assignment().FindAllStringSubmatch(commentLine().ReplaceAllString(string(data), ""), -1) {
+		options := commentLine().ReplaceAllString(string(data), "")
+		for _, option := range assignment().FindAllStringSubmatch(options, -1) {
 			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
 			switch {
 			case key == "ExecStart":

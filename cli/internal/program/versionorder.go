@@ -10,7 +10,8 @@ import (
 
 // versionPattern matches versions as in tags and in git describe: numbers, a pre-release, the commits since
 // then, and whether the tree had changes.
-var versionPattern = lazy.Regexp(`^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(.+?))??(?:-(\d+)-g[0-9a-f]{7,})?(?:-dirty)?(?:\+.*)?$`)
+var versionPattern = lazy.Regexp(`^v?(\d+)\.(\d+)(?:\.(\d+))?(?:-(.+?))??` +
+	`(?:-(\d+)-g[0-9a-f]{7,})?(?:-dirty)?(?:\+.*)?$`)
 
 // undatedBuild is the pre-release of a build without make, which does not know when its commit was made.
 const undatedBuild = "dev"
@@ -50,7 +51,8 @@ var digitRuns = lazy.Regexp(`\d+|\D+`)
 
 // compareNatural compares texts, and the numbers in them as numbers: rc9 comes before rc10.
 func compareNatural(a, b string) int {
-	return slices.CompareFunc(digitRuns().FindAllString(a, -1), digitRuns().FindAllString(b, -1), func(x, y string) int {
+	runs := digitRuns()
+	return slices.CompareFunc(runs.FindAllString(a, -1), runs.FindAllString(b, -1), func(x, y string) int {
 		if isDigit(x[0]) && isDigit(y[0]) {
 			return compareNumbers(x, y)
 		}
