@@ -88,7 +88,8 @@ func (n *Node) Run(c *cli.Context, change func() error) error {
 		}
 		defer func() { _ = lock.Close() }()
 		if fileutil.TryLock(lock) != nil {
-			return errors.New("another command is changing this node: wait until it finishes. Nothing was changed")
+			return errors.New("another command is changing this node, or waits for an answer: let it finish. " +
+				"Nothing was changed")
 		}
 		if IsRunning(outer, "k3s") {
 			running = []string{"k3s"}

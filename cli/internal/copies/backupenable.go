@@ -193,8 +193,7 @@ func (e *backupEnabler) apply() error {
 			return err
 		}
 		if err := e.change.Apply(e.c.Context, options); err != nil {
-			return fmt.Errorf("%w. The member may have begun to upload: keep the recovery key, "+
-				"and run this command again with --recovery-key-file", err)
+			return fmt.Errorf("%w. Keep the recovery key, and run this command again with --recovery-key-file", err)
 		}
 	}
 	if err := server.AdminOf(e.old.DataDir).ShareBackup(context.WithoutCancel(e.c.Context)); err != nil {
