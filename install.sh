@@ -846,7 +846,7 @@ set_up_k3s() {
 	printf %s "${K3S_TOKEN:-}" | as_root sh -c "umask 077; cat >$LOCK/k3s-token"
 	set -- as_root env "LIMPET_CONFIG_FILE=$CONFIG" "K3S_TOKEN_FILE=${K3S_TOKEN_FILE:-$LOCK/k3s-token}" \
 		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_BRIEF=$BRIEF" "INSTALL_LIMPET_K3S_NEXT=$K3S_NEXT" \
-		"$BIN" k3s setup
+		"INSTALL_LIMPET_FIRST=$FIRST" "$BIN" k3s setup
 	if [ -z "$WITH_K3S" ]; then
 		"$@" --yes </dev/null || warn "k3s was not set up. To try again: sudo limpet k3s setup"
 	elif [ -t 0 ]; then

@@ -85,12 +85,11 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")
 		}
 	}
-	// The key of this machine's API server outlives k3s-uninstall.sh by some seconds.
-	isOnlyOwn := len(data.Alive) == 1 && b.store.IsAlive(data)
-	isUnused := len(data.Alive) == 0 || isOnlyOwn
-	if len(data.Bootstrap) > 0 && isUnused && os.Getenv("INSTALL_LIMPET_RESTORE_FROM") == "" {
+	isNewNode := os.Getenv("INSTALL_LIMPET_FIRST") != "" && len(data.Alive) > 0
+	isExpected := isNewNode || os.Getenv("INSTALL_LIMPET_RESTORE_FROM") != ""
+	if len(data.Bootstrap) > 0 && !isExpected {
 		lines = append(lines, describeData(ctx, data),
-			"k3s will get these objects back. To start afresh instead, first run: "+resetLine)
+			"k3s will use these objects. To start the whole cluster afresh instead, first run: "+resetLine)
 	}
 	title := "Now install k3s:"
 	switch {
