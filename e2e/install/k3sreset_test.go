@@ -22,6 +22,9 @@ func TestK3sStartsAfresh(t *testing.T) {
 	m.Must("k3s-uninstall.sh")
 	checkSays(t, m.typeLine(setUpAgain), "keys below /registry/, from "+m.Name(), strings.TrimSpace(reset))
 	m.Start("no answer", "limpet k3s reset </dev/null").MustFail("nothing was changed")
+	m.Must("limpet put /other/namespaces/kube-system 1")
+	checkSays(t, m.typeRefused(reset), "cannot tell which keys", "/other/")
+	m.Must("limpet del /other/namespaces/kube-system")
 	screen = m.typeLine(reset)
 	if got := m.Must("etcdctl get --prefix --keys-only /"); got != "/mine" {
 		t.Errorf("got the keys %q, want only /mine", got)
@@ -36,6 +39,17 @@ func TestK3sStartsAfresh(t *testing.T) {
 		m.typeLine(printedLine(t, m.typeRefused(setUpAgain), advice))
 	}
 	m.typeLine(setUpAgain)
+	m.waitOutput(listConfigMaps, "configmap/second")
+
+	// This k3s has generated its own token, which only the backup keeps.
+	m.Must("limpet config set --snapshot-dir /mnt/nas/snapshots; limpet backup enable --out /root/key " + backupFolder)
+	m.Must("k3s-uninstall.sh && etcdctl del --prefix /registry/masterleases/") // the key would expire after 15 s
+	screen = m.typeLine(reset)
+	m.typeLine(lastLine(m.typeLine(setUpAgain)))
+	m.Must("limpet backup send-files && k3s-uninstall.sh")
+	m.Must(printedLine(t, screen, "before-k3s-reset") + " --yes </root/key")
+	m.Must(printedLine(t, screen, "--files") + " </root/key")
+	m.typeLine(lastLine(m.typeLine(setUpAgain)))
 	m.waitOutput(listConfigMaps, "configmap/second")
 
 	m.Must("grep CATTLE /etc/default/k3s && limpet-uninstall.sh --force && ! grep CATTLE /etc/default/k3s")

@@ -32,8 +32,8 @@ func resetCommand() *cli.Command {
 		Name: "reset", Usage: "delete the data of an uninstalled k3s cluster, to start afresh",
 		Description: "k3s-uninstall.sh leaves all Kubernetes objects in limpet, so a new k3s would get them back.\n" +
 			"Uninstall k3s on all servers and agents, and run this command once, on any member. It asks for\n" +
-			"confirmation, saves a snapshot, and deletes the k3s data. Other keys, the members and the backup\n" +
-			"stay. To get the data back, give the snapshot to limpet restore.\n\n" +
+			"confirmation, saves a snapshot, and deletes the k3s data. Keys outside its prefix, the members\n" +
+			"and the backup stay. To get the data back, give the snapshot to limpet restore.\n\n" +
 			"    " + resetLine,
 		Flags:  []cli.Flag{program.YesFlag(), printer.OutputFlag()},
 		Action: asChange(runReset),
@@ -44,6 +44,9 @@ func resetCommand() *cli.Command {
 type resetResult struct {
 	Deleted  int64  `json:"deleted"` // keys
 	Snapshot string `json:"snapshot,omitempty"`
+
+	revision    int64 // of the snapshot
+	isEncrypted bool
 }
 
 func runReset(b *board) error {
@@ -53,6 +56,9 @@ func runReset(b *board) error {
 	}
 	if len(data.Bootstrap) == 0 {
 		return program.PrintResult(b.c, resetResult{}, "limpet has no k3s data, so nothing was deleted.\n")
+	}
+	if err := checkOnlyCluster(b.c.Context, data.Prefix); err != nil {
+		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	b.say("%s", describeData(b.c.Context, data))
 	if b.findToken(data) == "" {
@@ -69,13 +75,45 @@ func runReset(b *board) error {
 	if err != nil {
 		return err
 	}
-	wayBack := shell.Line("sudo", "limpet", "restore", result.Snapshot)
-	if !b.isAlone() {
-		wayBack += " --force" // that command names the step for the other members
-	}
 	return program.PrintResult(b.c, result, "Deleted %s. To return all keys to the state before, run:\n    %s\n"+
 		"For the command that installs a new k3s, run on each server:\n    sudo limpet k3s setup\n",
-		plural.Count(result.Deleted, "key"), wayBack)
+		plural.Count(result.Deleted, "key"), b.undoResetLines(data, result))
+}
+
+// undoResetLines returns the commands that bring the data back. The restore names the step for other members.
+func (b *board) undoResetLines(data k3s.Data, result resetResult) string {
+	restore := shell.New("sudo", "limpet", "restore", result.Snapshot)
+	if result.isEncrypted {
+		restore = restore.With("--recovery-key-file", "-")
+	}
+	if !b.isAlone() {
+		restore = restore.With("--force")
+	}
+	if b.findToken(data) != "" || b.member.Config.Backup.PublicKey == "" {
+		return restore.String()
+	}
+	// Later revisions of the backup have the token of the new k3s.
+	return restore.String() + "\n    " + shell.Line("sudo", "limpet", "restore", "--files", b.store.TokenFile(),
+		"--cluster", b.report.Cluster, "--rev", fmt.Sprint(result.revision), "--recovery-key-file", "-")
+}
+
+// checkOnlyCluster returns an error unless prefix is proven to be that of k3s, and leaves room for other keys.
+func checkOnlyCluster(ctx context.Context, prefix string) error {
+	all, err := askMember(ctx, callTimeout, clientv3.OpGet("/", clientv3.WithPrefix(), clientv3.WithKeysOnly()))
+	if err != nil {
+		return err
+	}
+	var found []string
+	for _, kv := range all.Get().Kvs {
+		if other, ok := strings.CutSuffix(string(kv.Key), "/"+k3s.SystemNamespace); ok {
+			found = append(found, other+"/")
+		}
+	}
+	if prefix != "/" && slices.Equal(found, []string{prefix}) {
+		return nil
+	}
+	return fmt.Errorf("cannot tell which keys belong to k3s: the prefixes of Kubernetes are %q. Run limpet snapshot "+
+		"save, and delete the k3s objects and /bootstrap/ with limpet etcdctl del --prefix", found)
 }
 
 // readUnusedData returns an error if a k3s server is known to use the data.
@@ -102,8 +140,9 @@ func (b *board) readUnusedData() (k3s.Data, error) {
 func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetResult, _ error) {
 	var printed bytes.Buffer
 	var snapshot struct {
-		Location string
-		Revision int64
+		Location  string
+		Revision  int64
+		Encrypted bool
 	}
 	err := b.runLimpet(ctx, &printed, "snapshot", "save", "--snapshot-name=before-k3s-reset", "--output=json")
 	if err == nil {
@@ -126,7 +165,7 @@ func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetR
 	case !resp.Txn().Succeeded:
 		return result, fmt.Errorf("a program still writes below %s: stop it first. Nothing was deleted", data.Prefix)
 	}
-	result.Snapshot = snapshot.Location
+	result.Snapshot, result.revision, result.isEncrypted = snapshot.Location, snapshot.Revision, snapshot.Encrypted
 	for _, one := range resp.Txn().Responses {
 		result.Deleted += one.GetResponseDeleteRange().GetDeleted()
 	}
