@@ -78,7 +78,7 @@ func runSetup(b *board) error {
 	if err := cmp.Or(context.Cause(c.Context), err); err != nil { // an interrupted examination proves nothing
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
-	// Without a question, a person only needs the next command. A node with k3s may have none.
+	// Without a question, a person only needs the next command. An agent has none.
 	isRoutine := p.onlyWrites && !b.store.IsAgent() && !c.Bool("dry-run")
 	if !isRoutine || !program.IsBrief(c) {
 		b.say("%s", p.Found)
