@@ -37,6 +37,9 @@ func (c etcdctlCommand) run(t *testing.T, at *side.Target) etcdctlResult {
 	t.Helper()
 	// The default of 5 s is too short on a busy machine.
 	args := []string{"--endpoints=" + at.Server.ClientURL(), "--total-timeout=20s"}
+	if strings.Contains(c.args, "user") { // the default of 2 s may be too short to hash a password
+		args = append(args, "--timeout=20s")
+	}
 	for _, arg := range splitArgs(c.args) {
 		for n := 1; n <= maxMembers; n++ {
 			arg = strings.ReplaceAll(arg, memberID(n), fmt.Sprintf("%x", at.Names.RealID(side.MemberID(n))))
