@@ -34,7 +34,7 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-core test-race-commands test-race-stories test-newest test-newest-http
+.PHONY: test-race-core test-race-api test-race-commands test-race-stories test-newest test-newest-http
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -107,10 +107,13 @@ RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE"
 test-race:
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
 
-# The next three targets divide test-race for .ci/run, with a sample of the stories.
+# The next four targets divide test-race for .ci/run, with a sample of the stories.
 test-race-core:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/server$$|/archive|/backup|/internal/testbed)')
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/server$$|/archive|/backup|/api|/internal/(member|testbed))')
 	LIMPET_LONG_TESTS=1 $(GO) test ./cli ./server ./archive ./backup # their long tests, in case test-race-commands does not follow
+
+test-race-api:
+	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./api/... ./internal/member/...
 
 test-race-commands:
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) . ./cli/... ./server ./archive ./backup \

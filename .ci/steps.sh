@@ -62,10 +62,12 @@ tests() {
 	done 3<"$logs/$name.failed"
 }
 
-# leave_out_if_late NAME COMMAND... succeeds for a step named more-* after 55 minutes, and says so in the table. Such a
-# step only repeats tests of other steps, with the race detector or with more seeds.
+# leave_out_if_late NAME COMMAND... succeeds for a step named more-* that might not end within 90 minutes, and says so
+# in the table. Such a step repeats tests of other steps, with the race detector or with more seeds.
 leave_out_if_late() {
-	[[ $1 == more-* ]] && ((SECONDS > 55 * 60)) || return 1
+	local last_minute=55
+	[ "$1" != more-api ] || last_minute=72 # it is shorter
+	[[ $1 == more-* ]] && ((SECONDS > last_minute * 60)) || return 1
 	printf '%-12s %26s   LEFT OUT on this slow machine: %s\n' "$1" '' "${*:2}" >>"$logs/table"
 }
 

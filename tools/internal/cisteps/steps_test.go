@@ -76,6 +76,7 @@ func TestSteps(t *testing.T) {
 		{"no test", "", "tests s go test -run Nothing ./e2e", false, 0},
 		{"missing step", "", "true", false, 0},
 		{"late extra step", "", "must s true; SECONDS=4000; leave_out_if_late more-s || must u false", true, 0},
+		{"short extra step", "", "must s true; SECONDS=4000; leave_out_if_late more-api || must u false", false, 0},
 		{"early extra step", "", "must s true; leave_out_if_late more-s || must u false", false, 0},
 		{"late other step", "", "SECONDS=4000; leave_out_if_late s || must s false", false, 0},
 		{"no go test", "", "tests s false", false, 0},
