@@ -219,6 +219,12 @@ func baseBefore(s archive.Summary, rev int64) (found int64) {
 // newPeriod returns the changes that each gives, up to a revision.
 func (r *reverter) newPeriod(before *state, to int64, each func(func(*keyhistory.Change) error) error) revert.Period {
 	eachChange := func(fn func(*mvccpb.KeyValue, int64) error) error {
+		// fn may ask for a root. A backup would then download the objects again that each has requested ahead.
+		if end, isBackup := r.newest.(earlierKeys); isBackup {
+			if _, _, err := end.Keys(r.c.Context, "/", ""); err != nil {
+				return err
+			}
+		}
 		err := each(func(c *keyhistory.Change) error {
 			if c.Revision > to {
 				return errPeriodEnded
