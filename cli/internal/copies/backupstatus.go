@@ -137,7 +137,7 @@ func printFact(w io.Writer, name, format string, args ...any) {
 }
 
 func printSummary(c *cli.Context, w io.Writer, s archive.Summary) {
-	// The first upload has the history from before the backup began. That is no outage, and a restore there warns.
+	// The first upload has the history from before the backup began. A restore to such a time has its own warning.
 	if len(s.Gaps) > 0 && s.Gaps[0].From == s.Ranges[0].From && s.Gaps[0].FromTime.IsZero() && program.IsBrief(c) {
 		s.Gaps = s.Gaps[1:]
 	}
