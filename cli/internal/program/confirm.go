@@ -2,6 +2,7 @@ package program
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -19,6 +20,9 @@ func YesFlag() cli.Flag {
 
 // Confirm returns an error unless the command has --yes, or the user agrees. warning may be empty.
 func Confirm(c *cli.Context, warning string) error {
+	if cause := context.Cause(c.Context); cause != nil { // Ctrl-C overrides --yes
+		return fmt.Errorf("%w. Nothing was changed", cause)
+	}
 	if c.Bool("yes") || Agrees(c, strings.TrimSpace(warning+" Type yes to continue:")+" ") {
 		return nil
 	}
