@@ -162,7 +162,9 @@ var allowedImports = []importRule{
 	{"internal/autocompact", []string{"internal/damage", "internal/wait"}},
 	{"server/internal/diskspace", []string{"server/datadir", "internal/fileutil", "internal/wait"}},
 	{"server/internal/liveness", []string{"raftfsm"}},
-	{"server/internal/startrev", []string{"server/datadir", "archive", "backup", "sqlstore", "internal/wait"}},
+	{"server/internal/startrev", []string{
+		"server/datadir", "archive", "backup", "sqlstore", "internal/wait", "safefile",
+	}},
 	{"server/clientport", []string{"wire", "safefile", "internal/wait", "internal/memory", "internal/httpmemory"}},
 	{"server/datadir", []string{
 		"trust", "safefile", "textfile", "internal/fileutil", "internal/damage", "internal/site",
@@ -252,6 +254,9 @@ var allowedImports = []importRule{
 	{"internal/testbed/stories", nil},
 	{"internal/testbed/damagematrix", nil},
 	{"internal/testbed/brokenbuild", nil},
+	{"internal/testbed/brokenbuild/mutant", nil},
+	{"internal/point/pointtest", nil},
+	{"internal/point/sqlitetest", nil},
 	{"internal/testbed/damagetest", []string{"internal/testbed/linuxtest"}},
 	{"internal/testbed/linuxtest", nil},
 	{"internal/testbed/watchtest", nil},
@@ -286,7 +291,9 @@ var allowedImports = []importRule{
 		"internal/packed", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "internal/plural",
 		"sqlstore/internal/ask",
 	}},
-	{"internal/site", []string{"internal/damage", "internal/plural"}},
+	{"internal/site", []string{
+		"internal/damage", "internal/plural", "safefile",
+	}},
 	{"internal/packed", nil},
 	{"internal/localnet", nil},
 	{"sqlstore/internal/ask", []string{"sqlstore/internal/walindex"}},
@@ -305,8 +312,8 @@ var allowedImports = []importRule{
 	{"systemd", []string{"internal/wait"}},
 	{"internal/invariants", nil},
 	{shellPackage, nil},
-	{pointPackage, nil},
 	{platformPackage, nil},
+	{pointPackage, nil},
 	{"internal/disks", nil},
 	{"internal/fileutil", nil},
 	{"internal/manual", nil},
@@ -333,8 +340,11 @@ var restrictedImports = []struct {
 	{"github.com/hashicorp/raft-wal", nil},
 	{"modernc.org/sqlite", []string{
 		"sqlstore", "sqlstore/internal/ask", "sqlstore/internal/sqlite", "sqlstore/internal/walindex", "migrate",
+		"internal/point/sqlitetest",
 	}},
-	{"modernc.org/libc", []string{"sqlstore/internal/sqlite", "sqlstore/internal/walindex"}},
+	{"modernc.org/libc", []string{
+		"sqlstore/internal/sqlite", "sqlstore/internal/walindex", "internal/point/sqlitetest",
+	}},
 	{"go.etcd.io/bbolt", []string{"migrate"}},
 	{"github.com/urfave/cli", []string{
 		"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer",

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/point"
 )
 
 // Constants of the kernel. A flag that macOS lacks is 0.
@@ -27,10 +29,12 @@ const (
 )
 
 // SyncData uses F_FULLFSYNC, as package os does. After fsync, the data would still be in the disk's cache.
-func SyncData(f *os.File) error { return f.Sync() }
+func SyncData(f *os.File) error { return point.Synced(f.Fd(), point.File, f.Sync()) }
 
 // SyncFileSystem syncs all file systems, and then empties the cache of the disk of f.
-func SyncFileSystem(f *os.File) error { return errors.Join(unix.Sync(), f.Sync()) }
+func SyncFileSystem(f *os.File) error {
+	return point.Synced(f.Fd(), point.FileSystem, errors.Join(unix.Sync(), f.Sync()))
+}
 
 // DropCache does nothing, so a check may read the cache instead of the disk.
 func DropCache(*os.File, int64, int64) {}

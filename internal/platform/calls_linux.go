@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/point"
 )
 
 // Constants of the kernel.
@@ -26,10 +28,15 @@ const (
 )
 
 // SyncData makes the data and the size of a file durable.
-func SyncData(f *os.File) error { return unix.Fdatasync(int(f.Fd())) }
+func SyncData(f *os.File) error { return SyncDescriptor(f.Fd()) }
+
+// SyncDescriptor is SyncData for a file that SQLite has opened.
+func SyncDescriptor(fd uintptr) error { return point.Synced(fd, point.File, unix.Fdatasync(int(fd))) }
 
 // SyncFileSystem makes all changes on the file system of f durable.
-func SyncFileSystem(f *os.File) error { return unix.Syncfs(int(f.Fd())) }
+func SyncFileSystem(f *os.File) error {
+	return point.Synced(f.Fd(), point.FileSystem, unix.Syncfs(int(f.Fd())))
+}
 
 // DropCache asks the kernel to drop the clean pages of a part of f. Size 0 means up to the end.
 func DropCache(f *os.File, offset, size int64) {

@@ -3,5 +3,7 @@
 // A point is a file operation, or a step between two of them. It has a name and a path. The path tells package sim
 // which machine and which disk the point belongs to, so no Config needs a hook.
 //
+// Each sync is reported to Synced, so that package pointtest knows what would survive a power cut.
+//
 // The shipped binaries are built with the tag nopoints. There, At and Step are empty, and Mutex is sync.Mutex.
 package point

@@ -53,12 +53,21 @@ func WriteAt(f *os.File, data []byte, offset int64) (int, error) {
 	return f.WriteAt(data, offset)
 }
 
+// Extent says what a sync has made durable.
+type Extent int
+
+// The extents.
+const (
+	File       Extent = iota // the bytes of a file, or the names in a directory
+	FileSystem               // everything on the file's file system
+)
+
 // Sync is f.Sync with a point.
 func Sync(f *os.File) error {
 	if err := atFile(f, "sync"); err != nil {
 		return err
 	}
-	return f.Sync()
+	return Synced(f.Fd(), File, f.Sync())
 }
 
 func atFile(f *os.File, operation string) error {

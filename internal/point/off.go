@@ -11,6 +11,9 @@ import (
 // At returns nil in this build.
 func At(path, operation string) error { return nil }
 
+// Synced returns err.
+func Synced(fd uintptr, extent Extent, err error) error { return err }
+
 // Step does nothing in this build.
 func Step(path, name string) {}
 

@@ -13,8 +13,25 @@ import (
 // Hook, if set, is called at each point, and returns the result of At. Only an init function may set it.
 var Hook func(path, name string, isStep bool) error
 
+// Observer, if set, is told of each operation and each completed sync. Only the init function of pointtest sets it.
+var Observer interface {
+	Before(path, operation string)
+	Synced(fd uintptr, extent Extent)
+}
+
+// Synced is called with the result of each sync, and returns it.
+func Synced(fd uintptr, extent Extent, err error) error {
+	if Observer != nil && err == nil {
+		Observer.Synced(fd, extent)
+	}
+	return err
+}
+
 // At is called before an operation on the file at path. If it returns an error, the operation fails with it.
 func At(path, operation string) error {
+	if Observer != nil {
+		Observer.Before(path, operation)
+	}
 	if Hook == nil {
 		return nil
 	}

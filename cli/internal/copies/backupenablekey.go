@@ -11,6 +11,7 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/encryption"
+	"limpet/internal/point"
 	"limpet/safefile"
 	"limpet/server"
 )
@@ -74,7 +75,7 @@ func (e *backupEnabler) handOutKey() error {
 		return errors.New("the new recovery key cannot be shown in this output: give --out FILE")
 	}
 	_, err := fmt.Fprintln(e.out, text)
-	_ = os.Stdout.Sync() // it may be a file
+	_ = point.Sync(os.Stdout) // it may be a file
 	if err == nil && printer.IsTerminal(os.Stdin) && printer.IsTerminal(os.Stdout) {
 		_, err = recoverykey.Ask(e.c.Context, "Press Enter when you have stored the key.")
 	}

@@ -24,6 +24,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/plural"
+	"limpet/internal/point"
 	"limpet/migrate"
 	"limpet/safefile"
 )
@@ -189,15 +190,16 @@ func writeKeys(ctx context.Context, c *cli.Context, from *clientv3.Client) (err 
 	}
 	w := bufio.NewWriterSize(f, 1<<16)
 	keys, rev, err := migrate.Dump(ctx, from, c.String("prefix"), w, progress)
-	if err = errors.Join(err, w.Flush(), f.Sync()); err == nil {
-		err = os.Rename(f.Name(), out)
+	if err = errors.Join(err, w.Flush(), point.Sync(f)); err == nil {
+		err = point.Rename(f.Name(), out)
 	}
 	if err != nil {
 		return errors.Join(err, f.Close(), os.Remove(f.Name()))
 	}
 	done()
 	// On FAT, the new name is that of an empty file until the file is synced again.
-	if err := errors.Join(f.Sync(), f.Close(), safefile.SyncDir(filepath.Dir(out))); err != nil {
+	err = point.Sync(f) // Untested: a unit test cannot mount FAT.
+	if err := errors.Join(err, f.Close(), safefile.SyncDir(filepath.Dir(out))); err != nil {
 		return err
 	}
 	if c.String("output") == "json" {

@@ -24,7 +24,7 @@
 //
 //   - Scheduling, select and raft's random timeouts are not seeded. A seed repeats the faults, not the whole run.
 //   - All hosts have the same clock.
-//   - Files are real, and take no simulated time. There are no power cuts: e2e/chaos has those, on real disks.
+//   - Files are real, and take no simulated time. For power cuts, see pointtest and e2e/chaos.
 //   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them.
 //   - Only a LANHost has broadcasts. There is no DNS and no TCP keepalive. A connection that is cut stays open until
 //     one side closes it.

@@ -15,6 +15,7 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/member/settings"
+	"limpet/internal/point"
 	"limpet/internal/site"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -200,7 +201,7 @@ func (r *restoreRun) bringDatabase(ctx context.Context) (hash []byte, err error)
 		return nil, err
 	}
 	hash, err = r.readDatabase(ctx, out)
-	return hash, errors.Join(err, out.Sync(), out.Close())
+	return hash, errors.Join(err, point.Sync(out), out.Close())
 }
 
 // readDatabase writes the database to out, and returns its hash.

@@ -4,6 +4,8 @@ import (
 	"golang.org/x/sys/unix"
 	"modernc.org/libc"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"limpet/internal/platform"
 )
 
 // awaitSent waits until the disk has taken what writeBack has sent in a range of a file.
@@ -31,7 +33,7 @@ func syncRange(file uintptr, from, size int64, flags int) int32 {
 // fsync or writeBack, f2fs moves that block, and a power cut can leave its new address without its content.
 func syncData(tls *libc.TLS, file uintptr, flags int32) int32 {
 	f := cast[*sqlite3.TunixFile](file)
-	if unix.Fdatasync(int(f.Fh)) != nil {
+	if platform.SyncDescriptor(uintptr(f.Fh)) != nil {
 		return sqlite3.SQLITE_IOERR_FSYNC
 	}
 	if f.FctrlFlags&sqlite3.UNIXFILE_DIRSYNC != 0 { // SQLite's first sync includes the folder
