@@ -18,6 +18,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
+	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/startrev"
@@ -172,7 +173,7 @@ func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (er
 
 // lockEmptyFolder makes a folder, locks it until the returned file is closed, and removes what a crash has left there.
 func lockEmptyFolder(path string) (*os.File, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := safefile.MakeDirs(path, 0o700); err != nil {
 		return nil, err
 	}
 	lock, err := os.Open(path)

@@ -115,12 +115,9 @@ func lockDir(dir string, mayCreate bool) (*os.File, error) {
 		if !mayCreate {
 			return nil, errNoInvite
 		}
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := safefile.MakeDirs(dir, 0o700); err != nil {
 			return nil, fmt.Errorf("the data directory %s does not exist, and cannot be created (%w): "+
 				"mount its disk, or create it for this user", dir, safefile.WithoutPath(err))
-		}
-		if err := safefile.SyncDir(filepath.Dir(filepath.Clean(dir))); err != nil {
-			return nil, err
 		}
 	}
 	f, err := point.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)

@@ -9,6 +9,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/internal/point"
+	"limpet/safefile"
 )
 
 // Note says that a machine has been one of several members. It is stored outside the data directory, so it outlasts
@@ -60,7 +61,7 @@ func (n Note) Save(file string) error {
 		}
 		return nil
 	}
-	if err := os.Mkdir(filepath.Dir(file), 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := safefile.MakeDirs(filepath.Dir(file), 0o700); err != nil {
 		return err
 	}
 	return damage.WriteSealed(file, n)

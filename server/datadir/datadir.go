@@ -211,7 +211,7 @@ func HasMember(path string) error {
 
 // lockDir makes the directory if it is missing, and locks it until the returned file is closed.
 func lockDir(path string) (*os.File, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
+	if err := safefile.MakeDirs(path, 0o700); err != nil {
 		return nil, fmt.Errorf("the data directory %s cannot be created: %w", path, safefile.WithoutPath(err))
 	}
 	lock, err := os.OpenFile(filepath.Join(path, lockFile), os.O_RDWR|os.O_CREATE, 0o600)

@@ -94,9 +94,9 @@ func (d *Dir) makeLogFolder(folder string) error {
 	}
 	owner := serviceOf(d.path)
 	if owner == nil {
-		return os.MkdirAll(folder, 0o700)
+		return safefile.MakeDirs(folder, 0o700)
 	}
-	if err := os.MkdirAll(filepath.Dir(folder), 0o755); err != nil { // the service must get through it
+	if err := safefile.MakeDirs(filepath.Dir(folder), 0o755); err != nil { // the service must get through it
 		return err
 	}
 	if err := os.Mkdir(folder, 0o700); err != nil {

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -59,7 +58,7 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 		return "", fmt.Errorf("--wal-dir: %s cannot be created: %w", wanted, safefile.WithoutPath(err))
 	}
 	// The folder must be durable before the identity names it.
-	if err := errors.Join(safefile.SyncDir(walDir), safefile.SyncDir(filepath.Dir(walDir))); err != nil {
+	if err := syncFolders(walDir, filepath.Dir(walDir)); err != nil {
 		return "", fmt.Errorf("--wal-dir: %s cannot be synced: %w", walDir, safefile.WithoutPath(err))
 	}
 	id.RaftDir = wanted

@@ -151,5 +151,8 @@ func putFile(path, text string) error {
 	if strings.HasPrefix(text, "#!") {
 		mode = 0o755
 	}
-	return cmp.Or(os.MkdirAll(dir, 0o755), safefile.WriteFor(path, []byte(text), mode, nil))
+	if err := safefile.MakeDirs(dir, 0o755); err != nil {
+		return err
+	}
+	return safefile.WriteFor(path, []byte(text), mode, nil)
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/point"
 	"limpet/safefile"
 )
 
@@ -53,7 +54,7 @@ func (folder *importFolder) createBesideDataDir(source string) error {
 		return fmt.Errorf("%s is in %s, where limpet import removes old files: move it elsewhere first",
 			source, folder.path)
 	}
-	if err := os.MkdirAll(filepath.Dir(folder.path), 0o700); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(folder.path), 0o700); err != nil {
 		return folder.explainCreateError(err)
 	}
 	if err := os.Mkdir(folder.path, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
@@ -101,7 +102,8 @@ func (folder *importFolder) writeMarker() error {
 	if err != nil {
 		return folder.explainCreateError(err)
 	}
-	return errors.Join(f.Sync(), f.Close(), safefile.SyncDir(folder.path), safefile.SyncDir(filepath.Dir(folder.path)))
+	return errors.Join(point.Sync(f), f.Close(),
+		safefile.SyncDir(folder.path), safefile.SyncDir(filepath.Dir(folder.path)))
 }
 
 func (folder *importFolder) markFile() string { return filepath.Join(folder.path, importMarkerName) }

@@ -293,7 +293,7 @@ func (r *configRestore) writeKeyFile(path string, content []byte) error {
 		return fmt.Errorf("the old node had %s in its data directory, which must be empty now: give another --data-dir",
 			path)
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	if err := safefile.WriteFor(path, content, 0o600, r.owner); err != nil {
@@ -355,7 +355,7 @@ func (r *configRestore) ownFiles(old *archive.Settings) []string {
 
 // write writes the token and the configuration file.
 func (r *configRestore) write() error {
-	if err := os.MkdirAll(filepath.Dir(r.file), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(r.file), 0o755); err != nil {
 		return err
 	}
 	if err := r.writeToken(); err != nil {
@@ -402,10 +402,10 @@ func (r *configRestore) makeFolder(dir string) error {
 	if dir == "" || r.owner == nil {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	if err := safefile.MakeDirs(dir, 0o700); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

@@ -135,7 +135,7 @@ func replaceKeepingMode(file, text string, maxMode os.FileMode) error {
 	if info, err := os.Stat(file); err == nil {
 		mode = info.Mode().Perm()
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
 	return safefile.WriteFor(file, []byte(text), mode&maxMode, nil)

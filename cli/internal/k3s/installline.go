@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -50,7 +49,7 @@ type Install struct {
 
 // WriteInstallToken replaces InstallTokenFile.
 func WriteInstallToken(token string) error {
-	if err := os.MkdirAll(filepath.Dir(InstallTokenFile), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(InstallTokenFile), 0o755); err != nil {
 		return err
 	}
 	return safefile.Write(InstallTokenFile, []byte(strings.TrimSpace(token)+"\n"))

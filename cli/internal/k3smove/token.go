@@ -98,7 +98,7 @@ func (b *board) setKeysAside(keepsCred bool) error {
 			delete(owners, path)
 		}
 	}
-	err := os.MkdirAll(b.before.Keys, 0o700)
+	err := safefile.MakeDirs(b.before.Keys, 0o700)
 	for _, name := range keyFiles {
 		isKept := name == "cred" && keepsCred
 		if err == nil && !isKept {
@@ -118,7 +118,7 @@ func (b *board) overrideToken(data k3s.Data) error {
 	if own := b.store.Value("token"); own != "" && data.Bootstrap.Accepts([]byte(own)) {
 		file = `""`
 	}
-	if err := os.MkdirAll(filepath.Dir(tokenSettings()), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(tokenSettings()), 0o755); err != nil {
 		return err
 	}
 	return safefile.WriteFor(tokenSettings(), []byte("token-file: "+file+"\n"), 0o644, nil)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -17,6 +16,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
+	"limpet/safefile"
 	"limpet/server"
 	"limpet/trust"
 )
@@ -231,7 +231,7 @@ func makeK3sFolder(file string) error {
 	if filepath.Base(folder) != "config.yaml.d" && file != k3s.OwnFile() {
 		return nil
 	}
-	return os.MkdirAll(folder, 0o755)
+	return safefile.MakeDirs(folder, 0o755)
 }
 
 // checkScheme reports whether the endpoints use TLS. All must have the same scheme: k3s treats them like the
@@ -259,7 +259,7 @@ func (s *k3sDatastore) issueCertificates(w io.Writer, token trust.Token, folder,
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := safefile.MakeDirs(folder, 0o755); err != nil {
 		return err
 	}
 	prefix := filepath.Join(folder, "limpet-client")

@@ -60,7 +60,7 @@ func setConfig(c *cli.Context) error {
 	if err := stored.check(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(file), 0o755); err != nil {
 		return err
 	}
 	return safefile.WriteFor(file, []byte(strings.Join(stored, "\n")+"\n"), 0o644, nil)

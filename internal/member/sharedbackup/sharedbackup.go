@@ -119,7 +119,7 @@ func (s State) Save(c *settings.Config) error {
 	if s.Number == 0 {
 		return os.RemoveAll(file(c, ""))
 	}
-	if err := os.MkdirAll(file(c, ""), 0o700); err != nil {
+	if err := safefile.MakeDirs(file(c, ""), 0o700); err != nil {
 		return err
 	}
 	if s.Bucket.CA != "" {
@@ -127,7 +127,7 @@ func (s State) Save(c *settings.Config) error {
 			return err
 		}
 	}
-	return cmp.Or(damage.WriteSealed(file(c, "settings-1.json"), s), safefile.SyncDir(file(c, "..")))
+	return damage.WriteSealed(file(c, "settings-1.json"), s)
 }
 
 // Key returns the public key of a member whose flag has the value own.

@@ -33,7 +33,7 @@ const (
 func RebuildStopped(
 	ctx context.Context, dir string, receive func(ctx context.Context, index uint64, w io.Writer) error,
 ) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := safefile.MakeDirs(dir, 0o700); err != nil {
 		return err
 	}
 	man, err := ReadManifestOrNone(dir)

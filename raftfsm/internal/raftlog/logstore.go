@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/raftfsm/internal/entry"
+	"limpet/safefile"
 )
 
 // SegmentBytes is the size of a log segment. It is small, so that trimming soon frees space, but
@@ -114,7 +115,7 @@ func (s *Survey) open(keep, segmentBytes int64) (*Log, error) {
 	if s.VoteLost || s.NeedsRepair() {
 		return nil, s.Findings[len(s.Findings)-1]
 	}
-	if err := os.MkdirAll(s.dir, 0o700); err != nil {
+	if err := safefile.MakeDirs(s.dir, 0o700); err != nil {
 		return nil, err
 	}
 	vfs := &walFS{dir: s.dir, size: segmentBytes}

@@ -15,6 +15,7 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/internal/wait"
+	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
@@ -178,7 +179,7 @@ func WriteNote(dataDir string, cluster uint64, rev int64) error {
 		return err
 	}
 	note := datadir.RestoreNote(dataDir)
-	if err := os.MkdirAll(filepath.Dir(note.Path), 0o700); err != nil {
+	if err := safefile.MakeDirs(filepath.Dir(note.Path), 0o700); err != nil {
 		return err
 	}
 	return note.Write(data)
