@@ -105,6 +105,7 @@ func (p *part) moveTo(path string, replace bool) error {
 // Before that, the old name must be gone: removing it as a stale part would free the blocks of the file.
 func (p *part) syncMove(dir string) error {
 	if platform.IsFAT(dir) {
+		// Untested: a unit test cannot mount FAT.
 		if err := errors.Join(safefile.SyncDir(filepath.Dir(p.Name())), point.Sync(p.File)); err != nil {
 			return err
 		}

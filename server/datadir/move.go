@@ -159,6 +159,7 @@ func copyFiles(ctx context.Context, from, to string, progress *fileutil.Progress
 			return err
 		}
 		progress.W = copied
+		// Untested: the sync below saves the same bytes, but the kernel may have forgotten a write error by then.
 		return errors.Join(fileutil.Copy(ctx, progress, f, 0, nil), point.Sync(copied), copied.Close())
 	})
 	if err != nil {
@@ -169,7 +170,9 @@ func copyFiles(ctx context.Context, from, to string, progress *fileutil.Progress
 	}
 	err = walkFiles(to, func(_ string, _ bool, f *os.File) error {
 		defer safefile.DropPageCache(f.Name())
-		return point.Sync(f) // the owners, and the names in folders
+		// This saves the owners, and the names in folders.
+		// Untested: DropPageCache also saves the names, and the simulated disk has no owners.
+		return point.Sync(f)
 	})
 	return errors.Join(err, safefile.SyncDir(to))
 }

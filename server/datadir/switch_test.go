@@ -22,10 +22,11 @@ func noError(t *testing.T, errs ...error) {
 	}
 }
 
-// writeState writes a database and a raft log whose content is text.
+// writeState writes a database and a raft log whose content is text. It syncs no directory.
 func writeState(database, raftLog, text string) error {
 	return errors.Join(os.WriteFile(database, []byte(text), 0o600), os.MkdirAll(raftLog, 0o700),
-		os.WriteFile(filepath.Join(raftLog, "segment"), []byte(text), 0o600))
+		os.WriteFile(filepath.Join(raftLog, "segment"), []byte(text), 0o600),
+		syncBytes(database), syncBytes(filepath.Join(raftLog, "segment")))
 }
 
 func readState(database, raftLog string) string {

@@ -151,6 +151,7 @@ func (b *board) kubectl(ctx context.Context, args ...string) (string, error) {
 }
 
 func startAtBoot(ctx context.Context, name string, starts bool) error {
+	// Untested: it changes the machine's services.
 	return errors.Join(change.StartAtBoot(ctx, name, starts), syncDisk("/etc"))
 }
 

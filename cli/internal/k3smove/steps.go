@@ -150,13 +150,14 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 	}
 	err = setup.WriteK3sSettings(b.c, program.Details(b.c, b.c.App.ErrWriter), single)
 	if err == nil {
-		err = syncDisk(k3s.OwnFile()) // with its new folders
+		err = syncDisk(k3s.OwnFile()) // Untested: this step needs the installed service.
 	}
 	if err == nil && b.hasOldSQLite() {
 		state := b.store.ServerFile("db/state.db")
 		err = moveSQLite(state, state+movedSuffix)
 	}
 	if err == nil && from.Kind == k3s.OwnEtcd {
+		// Untested: this step needs the installed service.
 		err = errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
 	}
 	if err == nil {
