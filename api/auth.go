@@ -113,6 +113,7 @@ func (a *authServer) hash(ctx context.Context, password string) (string, error) 
 	if err := login.CheckPasswordLength(password); err != nil {
 		return "", wireError(err)
 	}
+	// Untested: the command that follows is refused with the same error.
 	if err := a.s.checkAdmin(ctx); err != nil {
 		return "", err
 	}

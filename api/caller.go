@@ -161,7 +161,7 @@ func (s callers) MayReadHTTP(r *http.Request, key, end []byte) (still func() err
 		if c.Revision != 0 && c.Revision != s.rules().Revision() {
 			return auth.ErrOldRevision
 		}
-		return s.rules().Read(c, key, end) // authentication may have been enabled
+		return s.rules().Known(c) // authentication may have been enabled
 	}
 	return still, s.rules().Read(c, key, end)
 }
@@ -245,6 +245,7 @@ func (s callers) checkLeaseKeys(
 			return wireError(err)
 		}
 	}
+	// Untested: a client cannot time a change of the rules to fall within the loop above.
 	if rules.Revision() != s.rules().Revision() {
 		return wireError(auth.ErrOldRevision)
 	}

@@ -252,6 +252,7 @@ func testConsoleFlags(t *testing.T, network *sim.Network) {
 	m.Put("k", "v")
 	visit(t, m).open("/ui/key?key=k").want(200, "--ui-writable").submit("/ui/delete", "key", "k", "base", "2", "step",
 		"apply").want(403, "read-only")
+	visit(t, m).open("/ui/keys").want(200, "!New key", "!may read are shown").open("/ui/edit").want(400)
 	m.Stop()
 	cfg.UIWritable = true
 	m = membertest.Start(t, cfg)
@@ -286,6 +287,7 @@ func testConsoleUsers(t *testing.T, network *sim.Network) {
 		v.open("/ui/"+page+"?key=/app/forbidden").want(403, "may not read")
 	}
 	v.open("/ui/key?key="+url.QueryEscape(fmt.Sprint(`/\x#`, 5<<22))).want(404, "!forbidden") // as a link to a long key
+	v.open("/ui/keys").want(200, "New key", "may read are shown")
 	v.open("/ui/delete?key=/app/shared").want(403, "not change")
 	v.open("/ui/delete?key=/app/own/a").submit("/ui/delete", "step", "apply").want(200, "was deleted")
 
@@ -465,4 +467,18 @@ func testConsoleBringsObjectsBack(t *testing.T, network *sim.Network) {
 	v.open("/ui/deleted").want(200, "limpet revert").click(key)
 	v.want(200, "sudo limpet revert "+key+"<")
 	v.open("/ui/key?key="+url.QueryEscape(odd)).want(200, "was deleted", "!limpet revert /")
+}
+
+// TestTokenOfAReaderChangesNothing has a remote reader, who makes a local browser send the token of a form.
+func TestTokenOfAReaderChangesNothing(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		m := membertest.Start(t, membertest.Config(t, network))
+		m.Put("k", "v")
+		v := visit(t, m)
+		v.header.Set("X-Forwarded-For", "10.0.0.2")
+		v.open("/ui/key?key=k").want(200, "read-only")
+		v.header.Del("X-Forwarded-For")
+		v.submit("/ui/delete", "key", "k", "base", "2", "step", "apply").want(403)
+		m.WantValue("k", "v")
+	})
 }

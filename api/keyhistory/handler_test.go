@@ -209,3 +209,35 @@ func testHistoryRights(t *testing.T, network *sim.Network) {
 		}
 	}
 }
+
+// TestHistoryEndsIfTheRulesChange has a client that reads only after the change.
+func TestHistoryEndsIfTheRulesChange(t *testing.T) { sim.Run(t, testHistoryEndsIfTheRulesChange) }
+
+func testHistoryEndsIfTheRulesChange(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	for range 6 { // more than the connection buffers
+		m.Put("k", strings.Repeat("x", 1<<20))
+	}
+	wantError := func(token string, change func()) {
+		t.Helper()
+		request, err := http.NewRequest(http.MethodGet, m.URL(keyhistory.HistoryPath+"?key=k&values=true"), nil)
+		membertest.Must(t, err)
+		request.Header.Set("Authorization", token)
+		response, err := m.HTTP.Do(request)
+		membertest.Must(t, err)
+		defer func() { _ = response.Body.Close() }()
+		change()
+		var last keyhistory.Line
+		for lines := json.NewDecoder(response.Body); lines.More(); {
+			membertest.Must(t, lines.Decode(&last))
+		}
+		if last.Error == "" || last.End != nil {
+			t.Error("the history was sent to its end")
+		}
+	}
+	wantError("", m.EnableAuth)
+	wantError(m.Token("root"), func() {
+		_, err := pb.NewAuthClient(m.Conn).AuthDisable(m.As("root"), &pb.AuthDisableRequest{})
+		membertest.Must(t, err)
+	})
+}

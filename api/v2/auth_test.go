@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -250,5 +251,25 @@ func testV2CertificateUsers(t *testing.T, network *sim.Network) {
 		if w := withCertificate(tc.certificate).ask("GET", "/v2/auth/users", tc.as, ""); w.Code != tc.want {
 			t.Errorf("certificate of %s, login %q: got %d %s, want %d", tc.certificate, tc.as, w.Code, w.Body, tc.want)
 		}
+	}
+}
+
+// TestV2DeniedWriteIsNotLogged checks that a client without permissions cannot wear the disk.
+func TestV2DeniedWriteIsNotLogged(t *testing.T) { sim.Run(t, testV2DeniedWriteIsNotLogged) }
+
+func testV2DeniedWriteIsNotLogged(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	f := newV2API(t, m)
+	m.EnableAuth()
+	time.Sleep(time.Minute) // for the member's own entries
+	const entries = "etcd_server_proposals_committed_total"
+	before := m.Metric(entries)
+	for _, method := range []string{"PUT", "POST", "DELETE"} {
+		if w := f.ask(method, "/v2/keys/a/", "", ""); w.Code != http.StatusUnauthorized {
+			t.Errorf("%s: got %d %s", method, w.Code, w.Body)
+		}
+	}
+	if after := m.Metric(entries); after != before {
+		t.Errorf("the log has grown from %v to %v entries", before, after)
 	}
 }
