@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -72,4 +73,12 @@ func FuzzPlan(f *testing.F) {
 			t.Errorf("%+v reads beyond its chain", p)
 		}
 	})
+}
+
+// TestMalformedObjectCountsAsDamaged checks the error by which a restore falls back to other objects.
+func TestMalformedObjectCountsAsDamaged(t *testing.T) {
+	_, err := new(Line).updates(&object{kind: kindBase}, []byte("no zstd"))
+	if _, ok := errors.AsType[*damageError](err); !ok {
+		t.Errorf("got %v", err)
+	}
 }

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -338,5 +339,17 @@ func TestRemovalGoesOnAfterAnOutage(t *testing.T) {
 	c.ship()
 	if got := c.line().Summary().Generations; len(got) != 1 || m.State().Warning != "" {
 		t.Errorf("got %+v and the warning %q, want one generation", got, m.State().Warning)
+	}
+}
+
+func TestWarningIsLoggedOnceWhileItLasts(t *testing.T) {
+	var log strings.Builder
+	s := new(Shipper)
+	s.cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	for _, text := range []string{"trouble", "more trouble", "", "trouble"} {
+		s.warn(warnPlace, text)
+	}
+	if strings.Count(log.String(), "\n") != 2 {
+		t.Errorf("got %s, want the first and the last warning", &log)
 	}
 }

@@ -99,3 +99,9 @@ func names(t *testing.T, p Place) string {
 	}
 	return fmt.Sprint(out)
 }
+
+func TestDiskOfUnknownSizeIsNotFull(t *testing.T) {
+	if f := (&folderObjects{root: t.TempDir() + "/missing"}); !f.hasRoom(1) {
+		t.Error("a disk whose free space cannot be read counts as full")
+	}
+}

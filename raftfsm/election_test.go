@@ -144,6 +144,21 @@ func TestNoElectionIfOneMemberLosesContact(t *testing.T) {
 	})
 }
 
+// TestHalfOfTheVotersStartNoElection checks the bound of the quorum: they could not win, and would raise the term.
+func TestHalfOfTheVotersStartNoElection(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 2, nil)
+		leader, isolated := c.leader(), c.follower()
+		term := leader.Term()
+		c.isolate(isolated.id)
+		time.Sleep(5 * shortTimeout)
+		if got := isolated.Term(); got != term {
+			t.Errorf("got term %d, want %d as before", got, term)
+		}
+	})
+}
+
 // TestSoleVoterLeadsAtOnce checks that a sole voter leads without waiting for an election timeout,
 // at the first start and at later ones. The timeout is longer than the test.
 func TestSoleVoterLeadsAtOnce(t *testing.T) {

@@ -2,6 +2,7 @@ package console
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"limpet/auth"
 	"limpet/cluster"
 	"limpet/internal/disks"
+	"limpet/linediff"
 	"limpet/testtime"
 	"limpet/txn"
 )
@@ -189,4 +191,12 @@ func TestCodesAndTheirLoginsEnd(t *testing.T) {
 			t.Errorf("a login has lasted longer than %v", maxCodeAge)
 		}
 	})
+}
+
+func TestLongDifferenceIsCut(t *testing.T) {
+	var d difference
+	d.setLines(slices.Repeat([]linediff.Line{{Sign: '+'}}, maxDiffRows+1))
+	if len(d.Lines) != maxDiffRows || d.Note == "" {
+		t.Errorf("got %d lines, and the note %q", len(d.Lines), d.Note)
+	}
 }
