@@ -34,7 +34,7 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-core test-race-api test-race-commands test-race-stories test-newest test-newest-http
+.PHONY: test-race-core test-race-api test-race-commands test-race-stories test-newest test-newest-http mutants
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -190,6 +190,12 @@ damage: ## damaged files on whole members in simulated time: SEEDS=N for more, O
 
 damage-broken: ## the matrix must find the fault of each build whose checks are broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/damagematrix -broken
+
+mutants: ## the unit tests must notice each dropped sync and permission check; also 40 random faults; as root: SEED=N, FAULTS=REGEXP and PACKAGES=./auth for some
+	$(GO) mod download
+	$(GO) build -C tools -o "$(CACHE)/bin/mutate" ./internal/mutate
+	unshare --net --mount sh -c 'ip link set lo up && mount -t tmpfs tmpfs /dev/shm && exec "$$@"' sh "$(CACHE)/bin/mutate" \
+		-seed $(or $(SEED),1) -faults '$(or $(FAULTS),.)' -packages '$(or $(PACKAGES),./...)' $(FLAGS)
 
 chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
 	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -parallel 6 -count=1 -v \

@@ -58,6 +58,7 @@ jobs:
           - sim-broken
           - damage-broken
           - chaos-broken
+          - mutants SEED=${{ github.run_number }}
           - chaos MINUTES=120 SEED=${{ github.run_number }}000 # other seeds each night
           - vuln
     steps: *steps

@@ -28,12 +28,12 @@ func On(fault int) bool {
 	return fault == active
 }
 
-// Ignore returns err, or nil with the fault.
-func Ignore(fault int, err error) error {
-	if err != nil && On(fault) {
-		return nil
+// Ignore returns an error or another refusal, or nil with the fault.
+func Ignore[T comparable](fault int, refusal T) (none T) {
+	if refusal != none && On(fault) {
+		return none
 	}
-	return err
+	return refusal
 }
 
 // RangeEnd returns the end of a range of keys, or none with the fault.
