@@ -151,7 +151,8 @@ func (p *peering) onDuplicateID(id uint64, here, there string) {
 	const text = "two processes run with the same data directory, or a copy of it"
 	p.log.Notices.Add("conflict "+there, text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
 	p.log.Error(text, "member", fmt.Sprintf("%x", id), "here", here, "there", there)
-	if id != p.dir.Identity().Member() {
+	<-p.opening
+	if id != p.dir.Identity().Member() || p.local == nil { // without local, the start has failed already
 		return
 	}
 	if !wait.IsClosed(p.life.serving) && !p.local.Site().JudgesCopies() { // else the other process stops

@@ -44,6 +44,7 @@ type peering struct {
 	listenAddresses []string // see cluster.Config.PeerListeners
 	local           *cluster.Local
 	port            *peer.Port
+	opening         chan struct{}                  // closed when openPeering returns; gossip runs before that
 	store           atomic.Pointer[sqlstore.Store] // nil until it is open
 	replica         atomic.Pointer[replica]        // nil until setReplica
 	hasOtherHistory atomic.Bool                    // see warnOfOtherHistory
@@ -57,6 +58,8 @@ func openPeering(
 	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, built *builtServices,
 ) (*peering, error) {
 	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1), replaying: make(chan struct{}, 1)}
+	p.opening = make(chan struct{})
+	defer close(p.opening)
 	p.openEvents()
 	p.monitor = newMonitor(env, p.events)
 	p.network, p.listenAddresses = p.cfg.PeerNetwork(), specificAddresses(listeners)
