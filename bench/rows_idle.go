@@ -56,14 +56,14 @@ var idleFigures = []metric{
 	{id: "rss", title: "RSS", unit: "MiB", isCost: true},
 	{id: "anon", title: "RssAnon", unit: "MiB", isCost: true},
 	{id: "txns", title: "transactions", unit: "/s"},
-	{id: "p99", title: "their p99", unit: "ms", isCost: true},
+	{id: "p99", title: "p99 of transactions", unit: "ms", isCost: true},
 	{id: "stop", title: "left for the stop", unit: "KiB/s", isCost: true},
 }
 
 // idleLayers are limpet's own counts of its bytes. The ids are the names of the layers.
 var idleLayers = []metric{
 	{id: "log", title: "raft log", unit: "KiB/s", isCost: true},
-	{id: "zeros", title: "its zeros", unit: "KiB/s", isCost: true},
+	{id: "zeros", title: "zeros of the raft log", unit: "KiB/s", isCost: true},
 	{id: "database", title: "SQLite's WAL", unit: "KiB/s", isCost: true},
 	{id: "checkpoints", title: "database file", unit: "KiB/s", isCost: true},
 }
