@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"time"
 )
 
@@ -50,9 +51,22 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 	}
 	defer func() { err = errors.Join(err, c.throttle.remove()) }()
 	throttled := b.withHeldRenewals(ctx, r, s).withArgs()
+	if r.hasAPIServer {
+		cert, err := writeCertificate(b.workDir)
+		if err != nil {
+			return nil, err
+		}
+		throttled = throttled.withTLS(cert)
+	}
 	throttled.launcher = c.throttle.launcher()
 	defer func() { s.conflicts.Add(throttled.conflicts.Load()) }()
 	layout := diskLayout{name: r.name, members: r.members, bytes: cardBytes}
+	if r.isFair {
+		layout.cardProgram = filepath.Join(b.workDir, "faircard")
+		if err := goBuild(ctx, ".", layout.cardProgram, "./faircard", pureGoSettings...); err != nil {
+			return nil, err
+		}
+	}
 	if c.cluster, c.disks, err = b.startClusterOnDisks(ctx, throttled, layout); err != nil {
 		return nil, err
 	}
@@ -74,11 +88,23 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 // slowDown syncs the devices, gives them a card's speed, and returns their counters.
 func (c *cardCluster) slowDown() (blockStat, error) {
 	stat, err := c.disks.readStats()
-	return stat, errors.Join(err, c.throttle.set(c.disks, cardSpeed))
+	return stat, errors.Join(err, c.setSpeed("slow", cardSpeed))
 }
 
 // speedUp gives the devices their full speed.
-func (c *cardCluster) speedUp() error { return c.throttle.set(c.disks, speed{}) }
+func (c *cardCluster) speedUp() error { return c.setSpeed("fast", speed{}) }
+
+// setSpeed gives the order to fair cards, or the limits to other devices.
+func (c *cardCluster) setSpeed(order string, limits speed) (err error) {
+	for _, dev := range c.disks {
+		if dev.card != nil {
+			err = errors.Join(err, dev.card.setSpeed(order))
+		} else {
+			err = errors.Join(err, c.throttle.set(disks{dev}, limits))
+		}
+	}
+	return err
+}
 
 // stopAndCount stops the members cleanly at full speed, syncs the devices, and returns their counters.
 func (c *cardCluster) stopAndCount() (blockStat, error) {

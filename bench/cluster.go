@@ -107,7 +107,7 @@ func awaitLeader(ctx context.Context, members []*server) (int, error) {
 	defer cancel()
 	conns := make([]*grpc.ClientConn, len(members))
 	for i, v := range members {
-		conn, err := dial(v.address())
+		conn, err := dialTLS(v.address(), v.side.tls)
 		if err != nil {
 			return 0, err
 		}

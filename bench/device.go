@@ -23,7 +23,8 @@ const deviceSize = 1 << 30
 
 // device is an ext4 image on a loop device, mounted at dir.
 type device struct {
-	dir, image, loop string // loop is /dev/loopN
+	dir, image, loop string    // loop is /dev/loopN
+	card             *fairCard // nil if the loop device uses the image itself
 }
 
 // blockStat holds the counters of a block device.
@@ -54,8 +55,15 @@ func mountDevice(dir string, layout diskLayout) (*device, error) {
 	if _, err := runCommand("mkfs.ext4", "-q", "-F", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image); err != nil {
 		return nil, err
 	}
-	if d.loop, err = runCommand("losetup", "--find", "--show", d.image); err != nil {
-		return nil, err
+	backing := d.image
+	if layout.cardProgram != "" {
+		if d.card, err = startFairCard(layout.cardProgram, d.image); err != nil {
+			return nil, err
+		}
+		backing = d.card.file
+	}
+	if d.loop, err = runCommand("losetup", "--find", "--show", backing); err != nil {
+		return nil, errors.Join(err, d.card.stop())
 	}
 	options := "defaults"
 	if layout.lazytime {
@@ -202,7 +210,7 @@ func (d *device) close() error {
 
 func (d *device) detach() error {
 	_, err := runCommand("losetup", "--detach", d.loop)
-	return errors.Join(err, os.Remove(d.image))
+	return errors.Join(err, d.card.stop(), os.Remove(d.image))
 }
 
 // runCommand runs a program and returns its output.

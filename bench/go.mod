@@ -3,15 +3,20 @@ module limpet/bench
 go 1.26.0
 
 require (
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/client/v3 v3.7.5
 	go.uber.org/zap v1.28.0
 	golang.org/x/sys v0.51.0
 	google.golang.org/grpc v1.86.0
 	limpet v0.0.0
+	limpet/e2e/programs v0.0.0
 )
 
-replace limpet => ..
+replace (
+	limpet => ..
+	limpet/e2e/programs => ../e2e/programs
+)
 
 require (
 	github.com/coreos/go-semver v0.3.1 // indirect

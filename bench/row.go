@@ -37,6 +37,9 @@ type row struct {
 	series     *series // nil unless the row is a series
 	run        func(ctx context.Context, b *bench, r *row) error
 	tables     func(*recorder) string // nil unless the row has tables of its own instead of lines in the common ones
+
+	isFair       bool // faircard slows its cards down, instead of a control group
+	hasAPIServer bool // so the store requires client certificates
 }
 
 // neededSides returns the sides that the row compares.
@@ -49,7 +52,7 @@ func (r *row) neededSides() []string {
 
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
-	return slices.Concat([]*row{idleRow()}, cardRows(), singleRows(), threeMemberRows(),
+	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
 		[]*row{restoreRow()}, seriesRows())
 }
 
@@ -95,7 +98,8 @@ var kineRows = []string{"put1", "put200", "get200", "list"}
 // rowGroups are the names for groups of rows on the command line.
 var rowGroups = map[string]func(*row) bool{
 	"single": func(r *row) bool { return r.members <= 1 && r.series == nil && r.tables == nil && !r.onCard },
-	"card":   func(r *row) bool { return r.onCard },
+	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer },
+	"api":    func(r *row) bool { return r.hasAPIServer },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
 	"x3":     func(r *row) bool { return r.members == threeMembers && !r.onCard },

@@ -31,7 +31,7 @@ func (b *bench) agedSite() agedsite.Workload {
 
 // call calls fn with a connection to the leader.
 func (c *cluster) call(fn func(*grpc.ClientConn) error) error {
-	conn, err := dial(c.address())
+	conn, err := dialTLS(c.address(), c.side.tls)
 	if err != nil {
 		return err
 	}

@@ -86,6 +86,8 @@ type diskLayout struct {
 	bytes       int64 // of each device; 0 means deviceSize
 	lazytime    bool  // mount option
 	logOnDevice bool  // the servers' output goes to their devices too; otherwise it is not counted
+
+	cardProgram string // the path of faircard, if that serves the devices
 }
 
 // startClusterOnDisks starts a cluster in which each member has its data on a device of its own. If this

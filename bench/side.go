@@ -32,6 +32,7 @@ type side struct {
 	args           func(serverConfig) []string // command line of a server
 	pprofArgs      []string                    // arguments that serve /debug/pprof on the client port; nil if the side cannot
 	tls            *tls.Config                 // for clients; nil means no TLS
+	cert           *certificate                // the files of tls
 	launcher       []string                    // command line that runs the binary in a control group, or nil
 	replicates     *side                       // the store whose database litestream backs up
 	// conflicts counts the updates of the run that found a key at another revision than in the last answer to

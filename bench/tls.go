@@ -29,8 +29,9 @@ func writeCertificate(dir string) (*certificate, error) {
 		return nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: "bench"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
+		Subject:     pkix.Name{CommonName: "bench", Organization: []string{"system:masters"}}, // Kubernetes' admins
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:   time.Now().Add(-time.Hour), NotAfter: time.Now().AddDate(1, 0, 0),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
@@ -57,8 +58,13 @@ func (s *side) withTLS(cert *certificate) *side {
 	if cert == nil {
 		return s
 	}
-	return &side{name: s.name, bin: s.bin, tls: cert.client, args: func(c serverConfig) []string {
+	secured := &side{name: s.name, bin: s.bin, kubernetesOnly: s.kubernetesOnly, tls: cert.client, cert: cert}
+	secured.args = func(c serverConfig) []string {
 		args := s.args(c)
+		if s.kubernetesOnly {
+			return append(args, "--server-cert-file="+cert.certFile, "--server-key-file="+cert.keyFile,
+				"--trusted-ca-file="+cert.certFile)
+		}
 		for i, arg := range args {
 			args[i] = strings.Replace(arg, "-client-urls=http:", "-client-urls=https:", 1)
 		}
@@ -66,5 +72,6 @@ func (s *side) withTLS(cert *certificate) *side {
 			"--trusted-ca-file="+cert.certFile, "--client-cert-auth",
 			// If HTTP shares a TLS port, etcd serves gRPC through net/http, which is slower.
 			"--listen-client-http-urls=https://127.0.0.1:0")
-	}}
+	}
+	return secured
 }
