@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -130,4 +131,11 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 		return ctx.Err()
 	}
 	return err
+}
+
+// NoteGreeting tells the node that a member has connected. If that member was unreachable, a leader calls it at once.
+func (n *Node) NoteGreeting(member uint64) {
+	if id, term := serverID(member), n.Term(); slices.Contains(n.role.followers(term), id) {
+		n.transport.NoteReturn(id, term)
+	}
 }

@@ -96,7 +96,7 @@ func openPeering(
 		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
 		LocalAddr: chooseLocalAddr(p.cfg, p.log), Machine: p.cfg.Machine,
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
-		Self: p.local.Hello, Admit: p.local.Admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
+		Self: p.local.Hello, Admit: p.admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
 		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
 		Services: p.local.Services(methods, imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
 		OnStreamBroken: func(member uint64) {
@@ -111,6 +111,15 @@ func openPeering(
 	p.local.SetPort(p.port)
 	opened.Store(p)
 	return p, nil
+}
+
+// admit implements peer.Config.Admit.
+func (p *peering) admit(h peer.Hello) *peer.Refusal {
+	refusal := p.local.Admit(h)
+	if r := p.replica.Load(); r != nil && refusal == nil {
+		r.node.NoteGreeting(h.ID)
+	}
+	return refusal
 }
 
 // newLocal returns this member as package cluster sees it. Other members reach it with scheme at addr.

@@ -48,6 +48,7 @@ type voterAnswers struct {
 	checkDue     chan struct{} // of capacity 1; a value makes the voter's goroutine send a heartbeat
 	newestAnswer uint64        // number of the newest check that the voter has confirmed
 	term         uint64        // term of that check
+	hasReturned  bool          // it gets one heartbeat, even if no check waits
 }
 
 func newLeaderConfirmer(t *Transport) *leaderConfirmer {
@@ -102,6 +103,20 @@ func (t *Transport) Confirm(ctx context.Context, check LeaderCheck) error {
 	}
 }
 
+// NoteReturn sends a heartbeat of term to a member whose last call has failed. raft would first finish its pause, of up
+// to 0.7 heartbeat timeouts.
+func (t *Transport) NoteReturn(id raft.ServerID, term uint64) {
+	if !t.Peer(id).isSilent() {
+		return
+	}
+	c := t.confirmer
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	v := c.voterLocked(id)
+	c.term, v.hasReturned = max(c.term, term), true
+	wait.Signal(v.checkDue)
+}
+
 // confirmationsLocked returns how many voters have confirmed the check with this number.
 func (c *leaderConfirmer) confirmationsLocked(check LeaderCheck, number uint64) (count int) {
 	for _, id := range check.Voters {
@@ -147,6 +162,7 @@ func (c *leaderConfirmer) sendHeartbeat(id raft.ServerID, v *voterAnswers) bool 
 	number := c.newestCheck
 	req := &raft.AppendEntriesRequest{RPCHeader: c.header, Term: c.term}
 	idle := c.waitingChecks == 0 || v.newestAnswer >= number && v.term == c.term
+	idle, v.hasReturned = idle && !v.hasReturned, false
 	c.mu.Unlock()
 	if idle {
 		return false

@@ -79,13 +79,20 @@ func (p *Peer) reset(interrupted bool) {
 // unreachableAfter is how long a member must not have answered before raft's calls wait for it.
 const unreachableAfter = 500 * time.Millisecond
 
-// awaitAnswer returns true when the member answers, or at once if it has not been silent for long.
-// It returns false if the wait has become useless: the member was removed, or this member stops or
-// has ceased to lead.
-func (p *Peer) awaitAnswer() bool {
+// isSilent reports whether the last call has failed.
+func (p *Peer) isSilent() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for resets := p.resets; !p.silentSince.IsZero() && time.Since(p.silentSince) > unreachableAfter; {
+	return !p.silentSince.IsZero()
+}
+
+// awaitAnswer returns true when the member answers, or at once if it has been silent for less than patience.
+// It returns false if the wait has become useless: the member was removed, or this member stops or
+// has ceased to lead.
+func (p *Peer) awaitAnswer(patience time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for resets := p.resets; !p.silentSince.IsZero() && time.Since(p.silentSince) >= patience; {
 		if p.interrupted || p.removed || p.resets != resets {
 			return false
 		}

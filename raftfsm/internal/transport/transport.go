@@ -170,7 +170,7 @@ func (t *Transport) AppendEntries(
 	}
 	// After failed calls, raft pauses for up to ten seconds, even if the member answers again. Here
 	// its calls wait until a heartbeat is answered; heartbeats are sent without such pauses.
-	if !p.awaitAnswer() {
+	if !p.awaitAnswer(unreachableAfter) {
 		return ErrNoAnswer
 	}
 	if p.awaitEarlyAnswer(req) {
@@ -179,6 +179,12 @@ func (t *Transport) AppendEntries(
 	}
 	if p.isRefusalPaused() {
 		return errNotStored
+	}
+	if len(req.Entries) == 0 {
+		// A member that restarts needs such a call before it serves, and raft would repeat it up to a second later.
+		if _, err := t.sendPart(id, at, p, req, resp); err == nil || !p.isSilent() || !p.awaitAnswer(0) {
+			return err
+		}
 	}
 	for {
 		if last, err := t.sendPart(id, at, p, req, resp); last || err != nil {
