@@ -9,6 +9,10 @@ import (
 // MakeDirs is os.MkdirAll for directories that must survive a power cut. A sync of a new directory, or of the files in
 // it, does not save its own name: that needs a sync of its parent.
 func MakeDirs(path string, mode os.FileMode) error {
+	if entries, err := os.ReadDir(path); err == nil && len(entries) == 0 {
+		// A user or an interrupted call may just have made it. Its parent may be on a read-only disk.
+		_ = SyncDir(path + "/..")
+	}
 	var parents []string
 	for dir := filepath.Clean(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); err == nil {

@@ -13,7 +13,10 @@ func TestPowerCutAfterMakeDirs(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	disk := pointtest.Watch(t, dir)
-	for _, path := range []string{dir + "/a/b/c", dir + "/a/b", "relative/d/", "."} {
+	if err := os.Mkdir("by-hand", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, path := range []string{"by-hand", dir + "/a/b/c", dir + "/a/b", "relative/d/", "."} {
 		if err := MakeDirs(path, 0o700); err != nil {
 			t.Fatal(err)
 		}

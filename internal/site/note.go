@@ -56,6 +56,7 @@ func ReadNote(file string) (n Note) {
 func (n Note) Save(file string) error {
 	if n == (Note{}) {
 		if err := point.Remove(file); !errors.Is(err, os.ErrNotExist) {
+			err = errors.Join(err, safefile.SyncDir(filepath.Dir(file)))
 			_ = os.Remove(filepath.Dir(file)) // it stays if it belongs to a service
 			return err
 		}

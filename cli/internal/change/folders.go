@@ -130,6 +130,7 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 			runAs(ctx, safefile.Owner{UID: int(stat.Uid), GID: service.GID}, giveFolder, dir, gid, "")
 		}
 	}
+	_ = safefile.SyncDir(filepath.Dir(filepath.Clean(dir))) // root may be squashed
 	used, _ := filepath.Glob(filepath.Join(dir, "cluster-*"))
 	if owner, _ := safefile.OwnerOf(dir); len(used) > 0 && owner != nil && owner.UID != service.UID && !canWrite() {
 		return fmt.Errorf("the service's user has the ID %d, which other nodes use to write to %s. Stop limpet, "+

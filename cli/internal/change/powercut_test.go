@@ -2,10 +2,13 @@ package change
 
 import (
 	"errors"
+	"io"
+	"os"
 	"os/user"
 	"testing"
 
 	"limpet/internal/point/pointtest"
+	"limpet/safefile"
 )
 
 func TestPowerCutKeepsDirectoriesOfService(t *testing.T) {
@@ -24,5 +27,18 @@ func TestPowerCutKeepsDirectoriesOfService(t *testing.T) {
 		if !exists(disk.Cut() + name) {
 			t.Errorf("%s is lost", name)
 		}
+	}
+}
+
+func TestPowerCutKeepsBackupDirectory(t *testing.T) {
+	root := t.TempDir()
+	if err := os.Mkdir(root+"/other", 0o700); err != nil { // an empty parent counts as a missing disk
+		t.Fatal(err)
+	}
+	disk := pointtest.Watch(t, root)
+	c := &Change{Owner: &safefile.Owner{UID: os.Getuid(), GID: os.Getgid()}, warnings: io.Discard}
+	err := c.makeBackupFolder(t.Context(), root+"/backup") // only root can check the service's access
+	if !exists(disk.Cut() + "/backup") {
+		t.Errorf("the directory is lost; the error was %v", err)
 	}
 }

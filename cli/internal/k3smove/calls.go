@@ -168,7 +168,7 @@ func moveIfExists(from, to string) error {
 	if err := moveIfExists(to, to+".old"); err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(from, to), safefile.SyncDir(filepath.Dir(to)))
+	return errors.Join(os.Rename(from, to), safefile.SyncDir(filepath.Dir(to)), safefile.SyncDir(filepath.Dir(from)))
 }
 
 // syncDisk makes all changes on the file system of a path durable.

@@ -24,7 +24,7 @@ func TestPowerCutAfterUndo(t *testing.T) {
 		}
 		disk.WantSynced()
 	}
-	wantDurable(safefile.MakeDirs(root+"/etcd/member", 0o700), moveIfExists(root+"/etcd", root+"/etcd"+movedSuffix))
+	wantDurable(safefile.MakeDirs(root+"/a/b/member", 0o700), moveIfExists(root+"/a/b", root+"/etcd"+movedSuffix))
 	wantDurable(b.restoreK3sSettings(t.Context()))
 	wantDurable(safefile.MakeDirs(filepath.Dir(k3s.OwnFile()), 0o700), safefile.Write(k3s.OwnFile(), nil))
 	wantDurable(b.restoreK3sSettings(t.Context()))

@@ -13,6 +13,7 @@ package sharedbackup
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -117,7 +118,10 @@ func Load(c *settings.Config) State {
 // Save stores s, readable only for the member's user. If nothing is shared, it removes the files.
 func (s State) Save(c *settings.Config) error {
 	if s.Number == 0 {
-		return os.RemoveAll(file(c, ""))
+		if _, err := os.Lstat(file(c, "")); errors.Is(err, os.ErrNotExist) {
+			return nil
+		}
+		return errors.Join(os.RemoveAll(file(c, "")), safefile.SyncDir(file(c, "..")))
 	}
 	if err := safefile.MakeDirs(file(c, ""), 0o700); err != nil {
 		return err

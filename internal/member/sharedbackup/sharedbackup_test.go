@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"limpet/internal/member/settings"
+	"limpet/internal/point/pointtest"
 	"limpet/txn"
 )
 
@@ -107,5 +108,17 @@ func TestReplacedBucketKeysStayAway(t *testing.T) {
 	}
 	if got := s.WithoutSecrets().Retired; got != "" {
 		t.Errorf("got %q, with which a weak secret could be guessed", got)
+	}
+}
+
+func TestPowerCutAfterSave(t *testing.T) {
+	dir, c := t.TempDir(), settings.DefaultConfig()
+	c.DataDir = filepath.Join(dir, "data")
+	disk := pointtest.Watch(t, dir)
+	for _, number := range []int64{0, 1, 0} {
+		if err := (State{Shared: Shared{Number: number}}).Save(&c); err != nil {
+			t.Fatal(err)
+		}
+		disk.WantSynced()
 	}
 }
