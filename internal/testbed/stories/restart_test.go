@@ -1,11 +1,18 @@
 package stories
 
 import (
+	"context"
+	"errors"
+	"log/slog"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/cluster"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
+	"limpet/server"
 )
 
 // TestRestartWaitsForNoTimer runs in simulated time, which passes only while a member waits.
@@ -26,5 +33,23 @@ func testRestartWaitsForNoTimer(t *testing.T, network *sim.Network) {
 				t.Errorf("after %v away, %s has waited for %v", away, m.Config.Name, took)
 			}
 		}
+	}
+}
+
+// TestOthersRefuseARemovedMember has a member that was off, so only the others know of its removal.
+func TestOthersRefuseARemovedMember(t *testing.T) { sim.Run(t, testOthersRefuseARemovedMember) }
+
+func testOthersRefuseARemovedMember(t *testing.T, network *sim.Network) {
+	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
+	removal := &pb.MemberRemoveRequest{ID: members[2].ID()}
+	members[2].Stop()
+	time.Sleep(10 * time.Second) // a removal needs members that have been healthy for a while
+	membertest.Must(t, membertest.ErrorOf(pb.NewClusterClient(members[0].Conn).MemberRemove(t.Context(), removal)))
+	time.Sleep(10 * time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := server.Start(ctx, members[2].Config, slog.New(slog.DiscardHandler))
+	if !errors.Is(err, cluster.ErrRemoved) {
+		t.Errorf("got %v", err)
 	}
 }
