@@ -26,6 +26,7 @@ var ErrNoKey = errors.New("the backup is encrypted")
 
 // NewKey returns a new recovery key, and the public key that encrypts for it.
 func NewKey() (recovery, public string, err error) {
+	//lint:ignore SA1019 recovery keys are X25519 keys, which earlier releases must be able to use
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		return "", "", err
@@ -49,6 +50,7 @@ func ParsePublicKey(text string) (PublicKey, error) {
 	if recoveryKeyPattern.MatchString(text) {
 		return PublicKey{}, errors.New("--backup-public-key is the recovery key, which must not be kept on this machine: give the public key, which begins with age1")
 	}
+	//lint:ignore SA1019 as above
 	r, err := age.ParseX25519Recipient(strings.ToLower(strings.TrimSpace(text)))
 	if err != nil { // its text would repeat the value, which may be a secret
 		return PublicKey{}, errors.New("--backup-public-key is incomplete or mistyped: " +
