@@ -106,7 +106,8 @@ func (s *source) visitCall(call *ast.CallExpr) {
 	name = name[strings.LastIndexByte(name, '.')+1:]
 	callsSQLitesSync := name == "callEmpty" && strings.HasSuffix(strings.ToLower(s.text(call.Args[2])), "sync")
 	canFail := result == "error" || result == "int32"
-	if canFail && (syncNames.MatchString(name) || callsSQLitesSync) {
+	isSync := syncNames.MatchString(name) || callsSQLitesSync
+	if canFail && isSync {
 		s.wrap(droppedSync, call, "func() (result_ "+result+") { if !mutant.On(#) { result_ = ", " }; return }()")
 	}
 	selector, ok := call.Fun.(*ast.SelectorExpr)
@@ -212,7 +213,8 @@ func (s *source) excuseAt(line int) string {
 		end := s.line(comment.End())
 		standsAlone := s.offset(comment.Pos()) == 0 || s.content[s.offset(comment.Pos())-1] != ' '
 		isAbove := standsAlone && end == line-1
-		if _, reason, ok := strings.Cut(comment.Text(), excuse); ok && (isAbove || end == line) {
+		isBeside := isAbove || end == line
+		if _, reason, ok := strings.Cut(comment.Text(), excuse); ok && isBeside {
 			return strings.Join(strings.Fields(reason), " ")
 		}
 	}
