@@ -263,3 +263,29 @@ func testOldCardReturns(t *testing.T, network *sim.Network, story oldCardCase) {
 func allowLoss(c *Config) {
 	c.BeforeLoss = func(error, func(term, index uint64) bool) error { return nil }
 }
+
+// TestShortAppendProvesNoHistory sends entries that both histories share, as a leader may do in its first call.
+func TestShortAppendProvesNoHistory(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		_, here := raft.NewInmemTransport("abc")
+		set := func(c *Config) { c.Bootstrap, c.Transport = []uint64{2, 3, 0xabc}, here }
+		m := must(tryStart(t, sim.TempDir(t), set))
+		defer m.stop()
+		entries := puts(t, 2, 2, 5, "value")
+		call := func(term uint64, n int) *raft.AppendEntriesRequest {
+			return &raft.AppendEntriesRequest{
+				RPCHeader: headerOf("2"), Term: term, PrevLogEntry: 1, PrevLogTerm: 1,
+				Entries: entries[:n], LeaderCommitIndex: entries[n-1].Index,
+			}
+		}
+		m.transport.AppendToSelf(call(2, len(entries)))
+		testtime.Until(t, "the commit", func() bool { return m.history.committed().Index == 5 })
+		for n := 1; n <= len(entries); n++ {
+			m.history.screen(&raft.RPC{Command: call(3, n)}, false)
+			if got, want := m.history.agreesWith(3), n == len(entries); got != want {
+				t.Errorf("after %d of %d committed entries: agrees = %t", n, len(entries), got)
+			}
+		}
+	})
+}

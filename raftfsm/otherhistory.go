@@ -109,7 +109,8 @@ func (h *historyCheck) screen(rpc *raft.RPC, isOwn bool) bool {
 			return true
 		}
 	}
-	if h.agreedTerm.Swap(req.Term) != req.Term {
+	// The histories may still part after a call that ends before the committed entry.
+	if transport.LastIndexOf(req) >= committed.Index && h.agreedTerm.Swap(req.Term) != req.Term {
 		wait.Signal(h.node.reader.leaderSeen)
 	}
 	return false
