@@ -208,7 +208,7 @@ var allowedImports = []importRule{
 	}},
 	{"backup", []string{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
-		"internal/proxyenv", "internal/wait",
+		"internal/proxyenv", "internal/wait", "internal/disks",
 	}},
 	{"cluster", []string{
 		"cluster/internal/report", "internal/finding", "internal/events", "internal/member/keymemory",

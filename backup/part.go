@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/platform"
 	"limpet/internal/point"
@@ -23,6 +24,9 @@ type part struct{ *os.File }
 
 // partPattern matches the names of parts, also in a folder that other programs use.
 const partPattern = ".limpet-*" + partSuffix
+
+// pieceBytes is what a card writes in about 13 ms.
+const pieceBytes = 128 << 10
 
 // newPart creates a part. It first removes the parts in the folder that no process writes any more, because
 // it was killed or the power failed.
@@ -80,7 +84,7 @@ func (p *part) remove() error { return errors.Join(point.Remove(p.Name()), p.Clo
 // an error without replace. Files that root creates get the owner of the folder, who has to be able to read
 // them.
 func (p *part) moveTo(path string, replace bool) error {
-	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), point.Sync(p.File)); err != nil {
+	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), p.writeBack(), point.Sync(p.File)); err != nil {
 		return errors.Join(err, p.remove())
 	}
 	if err := CheckFile(path); err != nil {
@@ -98,6 +102,21 @@ func (p *part) moveTo(path string, replace bool) error {
 		return errors.Join(err, p.remove())
 	}
 	return errors.Join(p.syncMove(filepath.Dir(path)), p.Close())
+}
+
+// writeBack sends all but the last piece of the file to a local disk, one piece at a time. A sync would queue the
+// whole file, and on a card each write of a member would wait for seconds behind it.
+func (p *part) writeBack() error {
+	info, err := p.Stat()
+	if err != nil || info.Size() <= pieceBytes || disks.Of(filepath.Dir(p.Name())).IsRemote {
+		return err
+	}
+	for at := int64(0); at+pieceBytes < info.Size() && err == nil; at += pieceBytes {
+		if err = point.At(p.Name(), "write"); err == nil {
+			err = platform.WriteBack(p.File, at, pieceBytes)
+		}
+	}
+	return err
 }
 
 // syncMove makes it durable that the part was renamed into dir. FAT has no journal, and keeps the size and the

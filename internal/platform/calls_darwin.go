@@ -36,6 +36,9 @@ func SyncFileSystem(f *os.File) error {
 	return point.Synced(f.Fd(), point.FileSystem, errors.Join(unix.Sync(), f.Sync()))
 }
 
+// WriteBack does nothing. The next sync writes the pages.
+func WriteBack(*os.File, int64, int64) error { return nil }
+
 // DropCache does nothing, so a check may read the cache instead of the disk.
 func DropCache(*os.File, int64, int64) {}
 

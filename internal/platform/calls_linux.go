@@ -38,6 +38,17 @@ func SyncFileSystem(f *os.File) error {
 	return point.Synced(f.Fd(), point.FileSystem, unix.Syncfs(int(f.Fd())))
 }
 
+// WriteBack sends a part of f to the disk, and waits for that. It makes nothing durable. The kernel reports an error
+// of the disk only once, so the next sync would not repeat the one that WriteBack returns.
+func WriteBack(f *os.File, offset, size int64) error {
+	switch err := unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err {
+	case nil, unix.ENOSYS, unix.EPERM, unix.EINVAL: // a sandbox may lack the call
+		return nil
+	default:
+		return &os.PathError{Op: "write", Path: f.Name(), Err: err}
+	}
+}
+
 // DropCache asks the kernel to drop the clean pages of a part of f. Size 0 means up to the end.
 func DropCache(f *os.File, offset, size int64) {
 	_ = unix.Fadvise(int(f.Fd()), offset, size, unix.FADV_DONTNEED)
