@@ -72,8 +72,9 @@ func Limit() int64 { return memory.Limit() }
 // many of which were only needed to initialise packages. If a page is needed again, the kernel reads it from
 // the page cache.
 func ReleaseMemory() error {
+	mappings, err := programMappings() // first, since it leaves garbage
+	runtime.GC()                       // what a sync.Pool holds survives one collection
 	debug.FreeOSMemory()
-	mappings, err := programMappings()
 	return errors.Join(err, unmapPages(mappings))
 }
 
