@@ -294,12 +294,12 @@ func (s *Server) awaitPlace(ctx context.Context) error {
 func (s *Server) serve(context.Context) error {
 	all := s.built.Load()
 	all.serveGRPC()
+	close(s.life.serving)
 	if !testing.Testing() { // the process of a test has many members
 		if err := memtune.ReleaseMemory(); err != nil {
 			s.log.Debug("memory that was used during startup could not be released", "error", err)
 		}
 	}
-	close(s.life.serving)
 	s.log.Info("ready to serve client requests",
 		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.replica.clusterID()),
 		"name", all.state.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.state.store.Rev())
