@@ -43,6 +43,13 @@ func cardRow(name string, members int, metrics []metric, measure cardMeasurement
 	return r
 }
 
+// fairCardRow is cardRow for latencies, which the time slices of the throttle would distort.
+func fairCardRow(name string, members int, metrics []metric, measure cardMeasurement) *row {
+	r := cardRow(name, members, metrics, measure)
+	r.isFair = true
+	return r
+}
+
 func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 	measure cardMeasurement) (got sample, err error) {
 	c := &cardCluster{}

@@ -73,7 +73,7 @@ func cardPutRow(name string, members int, title string, source valueSource) *row
 		}
 		return b.measureCardLoad(ctx, c, name, round, put, p.close)
 	}
-	return cardRow(name, members, cardLoadMetrics(name, "put", title+membersSuffix(members)), measure)
+	return fairCardRow(name, members, cardLoadMetrics(name, "put", title+membersSuffix(members)), measure)
 }
 
 func cardRolloutRow(name string, members int) *row {
@@ -90,7 +90,7 @@ func cardRolloutRow(name string, members int) *row {
 		return got, ro.checkWatches()
 	}
 	metrics := cardLoadMetrics(name, "request", "Kubernetes' rollout"+membersSuffix(members))
-	return cardRow(name, members, metrics, measure)
+	return fairCardRow(name, members, metrics, measure)
 }
 
 // measureCardLoad sends op from cardClients for one window. Then it calls disconnect, and stops the cluster.
@@ -142,7 +142,7 @@ func (b *bench) measureCardLoad(ctx context.Context, c *cardCluster, name string
 }
 
 // cardSeconds returns how long a card is busy with a window and the bytes deferred beyond it. That is at least the time
-// for all written bytes, which include those of ext4's journal that the throttle does not see.
+// for all written bytes.
 func cardSeconds(window, written, deferred float64) float64 {
 	perSecond := float64(cardSpeed.writeBytes)
 	return max(window+deferred/perSecond, written/perSecond)
