@@ -5,16 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"path/filepath"
 	"sync"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
 
 	"limpet/internal/testbed/agedsite"
 )
@@ -26,6 +21,8 @@ const (
 	// ordinaryPause is the time from one ordinary write to the next. None waits for another, so a stall counts in
 	// each write that it delays.
 	ordinaryPause = 20 * time.Millisecond
+	// A write that times out at another store is repeated, as controllers do. At limpet, it fails the row.
+	retryFor, retryPause = time.Minute, 100 * time.Millisecond
 )
 
 // kubeRows returns the rows whose requests go through a real kube-apiserver.
@@ -41,20 +38,22 @@ func kubeRow(name string, members int) *row {
 		{id: "quiet.p99", title: "p99 of Kubernetes writes without other work", unit: "ms", secondary: true},
 		{id: "compaction.time", title: "time of a compaction beside Kubernetes writes", unit: "s", secondary: true},
 		{id: "snapshot.time", title: "time of a snapshot beside Kubernetes writes", unit: "s", secondary: true},
+		{id: "cut.mount", title: "time from a power cut until the card is mounted", unit: "s", secondary: true},
 		{id: "cut.store", title: "time from a power cut until the store answers", unit: "s", secondary: true},
 	}
 	for i, m := range metrics {
 		metrics[i].id, metrics[i].title, metrics[i].isCost = name+"."+m.id, m.title+membersSuffix(members), true
 	}
-	r := cardRow(name, members, metrics, func(ctx context.Context, b *bench, c *cardCluster, _ int) (sample, error) {
+	measure := func(ctx context.Context, b *bench, c *cardCluster, _ int) (sample, error) {
 		api, err := b.newAPIServer(ctx, c.cluster)
 		if err != nil {
 			return nil, err
 		}
 		k := &kubeRound{cardCluster: c, config: b.config, api: api, name: name, got: sample{}}
 		return k.got, k.run(ctx)
-	})
-	r.isFair, r.hasAPIServer = true, true
+	}
+	r := fairCardRow(name, members, metrics, measure)
+	r.hasAPIServer = true
 	return r
 }
 
@@ -149,7 +148,7 @@ func (k *kubeRound) measureCompaction(ctx context.Context) error {
 	return k.writeDuring(ctx, "compaction", func() error { return k.send(ctx, agedsite.Compact) })
 }
 
-// measureSnapshot saves a snapshot on the leader's card, as k3s does. kine has no snapshots.
+// measureSnapshot saves a snapshot on the leader's card, with the store's own command. kine has no snapshots.
 func (k *kubeRound) measureSnapshot(ctx context.Context) error {
 	if k.side.kubernetesOnly {
 		return nil
@@ -158,27 +157,15 @@ func (k *kubeRound) measureSnapshot(ctx context.Context) error {
 		return err
 	}
 	file := filepath.Join(k.disks.of(k.members[0]).dir, "snapshot")
+	tool, cert := k.side.bin, k.side.cert
+	if k.side.name == "etcd" {
+		tool = filepath.Join(filepath.Dir(tool), "etcdctl")
+	}
 	return k.writeDuring(ctx, "snapshot", func() error {
-		return k.call(func(conn *grpc.ClientConn) error { return saveSnapshot(ctx, conn, file) })
-	})
-}
-
-func saveSnapshot(ctx context.Context, conn *grpc.ClientConn, path string) error {
-	f, err := os.Create(path)
-	if err != nil {
+		_, err := runCommand(tool, "snapshot", "save", "--endpoints=https://"+k.members[0].address(),
+			"--cacert="+cert.certFile, "--cert="+cert.certFile, "--key="+cert.keyFile, file)
 		return err
-	}
-	stream, err := pb.NewMaintenanceClient(conn).Snapshot(ctx, new(pb.SnapshotRequest))
-	for err == nil {
-		var piece *pb.SnapshotResponse
-		if piece, err = stream.Recv(); err == nil {
-			_, err = f.Write(piece.Blob)
-		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
+	})
 }
 
 // writeDuring records the p99 of ordinary writes while work runs, and for at least twice -duration. work may be nil.
@@ -199,8 +186,12 @@ func (k *kubeRound) writeDuring(ctx context.Context, id string, work func() erro
 	)
 	for n, vals := 0, values(1000); len(done) == 0; n++ {
 		wg.Go(func() { // ends with the answer
-			sent := time.Now()
-			applyErr := k.api.apply(ctx, configMap(fmt.Sprint(id, "-", n), vals[n%len(vals)]))
+			sent, object := time.Now(), configMap(fmt.Sprint(id, "-", n), vals[n%len(vals)])
+			applyErr := k.api.apply(ctx, object)
+			for applyErr != nil && k.side.name != "limpet" && time.Since(sent) < retryFor {
+				time.Sleep(retryPause)
+				applyErr = k.api.apply(ctx, object)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			latencies, err = append(latencies, time.Since(sent)), cmp.Or(err, applyErr)
@@ -226,6 +217,7 @@ func (k *kubeRound) measurePowerCut(ctx context.Context) error {
 	if err := k.disks.mountAgain(); err != nil {
 		return err
 	}
+	k.record("cut.mount", time.Since(began).Seconds())
 	if err := k.startAgain(ctx); err != nil {
 		return err
 	}
