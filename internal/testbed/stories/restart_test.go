@@ -20,12 +20,18 @@ func TestRestartWaitsForNoTimer(t *testing.T) { sim.Run(t, testRestartWaitsForNo
 
 func testRestartWaitsForNoTimer(t *testing.T, network *sim.Network) {
 	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
-	for _, away := range []time.Duration{time.Second, 10 * time.Second} {
+	const busyAbsence = 400 * time.Millisecond // with writes, whose calls fail
+	for _, away := range []time.Duration{busyAbsence, time.Second, 10 * time.Second} {
 		for i, m := range members {
 			m.Put("k", "v")
 			time.Sleep(2 * time.Second)
 			m.Stop()
-			time.Sleep(away)
+			back := time.Now().Add(away)
+			for away == busyAbsence && time.Now().Before(back) {
+				members[(i+1)%len(members)].Put("k", "v")
+				time.Sleep(10 * time.Millisecond)
+			}
+			time.Sleep(time.Until(back))
 			began := time.Now()
 			members[i] = membertest.Start(t, m.Config)
 			members[i].WantValue("k", "v")

@@ -76,8 +76,9 @@ func (p *Peer) reset(interrupted bool) {
 	}
 }
 
-// unreachableAfter is how long a member must not have answered before raft's calls wait for it.
-const unreachableAfter = 500 * time.Millisecond
+// unreachableAfter is how long a member must not have answered before raft's calls wait for it. It allows a quick
+// retry on a new connection. raft doubles its pause after each failure, and a member that returns has to sit that out.
+const unreachableAfter = 25 * time.Millisecond
 
 // isSilent reports whether the last call has failed.
 func (p *Peer) isSilent() bool {
