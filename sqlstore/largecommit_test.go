@@ -287,3 +287,20 @@ func TestDeletedKeysOfALeaseNeedNoIndex(t *testing.T) {
 		t.Errorf("got the keys below number %d, %v; want all", next, err)
 	}
 }
+
+// TestPartFromTheEdgesOfARun covers a reader that resumes at the first or the last tombstone of a run.
+func TestPartFromTheEdgesOfARun(t *testing.T) {
+	_, commits := deleteMany(t, true)
+	large := commits[2]
+	if !large.IsLarge() {
+		t.Fatal("the commit is not large")
+	}
+	for _, run := range large.deleted.runs {
+		for _, from := range []ID{run.first, run.last} {
+			rows, next, err := large.part(Span{}, from)
+			if err != nil || len(rows) == 0 || rows[0].ID != from {
+				t.Errorf("the %d rows from %d to %d lack the first (%v)", len(rows), from, next, err)
+			}
+		}
+	}
+}
