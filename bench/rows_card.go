@@ -42,13 +42,15 @@ func cardLoadMetrics(name, op, work string) []metric {
 		{id: name + ".rate", title: op + "s/s on a card, " + work, unit: "/s", charted: true},
 		{id: name + ".p99", title: "p99 on a card, " + work, unit: "ms", isCost: true},
 		{id: name + ".bytes", title: "written to a card" + each, unit: "KiB", isCost: true},
-		{id: name + ".burst", title: op + "s/s in the window alone, " + work, unit: "/s", secondary: true},
+		{id: name + ".burst", title: op + "s/s on a card before the delayed writes, " + work, unit: "/s",
+			secondary: true},
 		{id: name + ".p50", title: "p50 on a card, " + work, unit: "ms", isCost: true, secondary: true},
 		{id: name + ".max", title: "longest wait on a card, " + work, unit: "ms", isCost: true, secondary: true},
 		{id: name + ".writes", title: "write requests" + each, unit: "1", isCost: true, secondary: true},
 		{id: name + ".flushes", title: "flushes" + each, unit: "1", isCost: true, secondary: true},
 		{id: name + ".cpu", title: "server CPU" + each, unit: "µs", isCost: true, secondary: true},
-		{id: name + ".deferred", title: "written after the window, " + work, unit: "MB", isCost: true, secondary: true},
+		{id: name + ".deferred", title: "delayed writes to a card, " + work, unit: "MB", isCost: true,
+			secondary: true},
 	}
 }
 

@@ -23,9 +23,10 @@ func cardColdRow(name string, members int) *row {
 	metrics := []metric{
 		{id: name + ".time", title: "cold start and first full list on a card, " + work, unit: "s", isCost: true,
 			charted: true},
-		{id: name + ".ready", title: "cold start alone, " + work, unit: "s", isCost: true},
-		{id: name + ".read", title: "read by start and list, " + work, unit: "MB", isCost: true, secondary: true},
-		{id: name + ".reads", title: "read requests of start and list, " + work, unit: "1", isCost: true,
+		{id: name + ".ready", title: "cold start on a card, " + work, unit: "s", isCost: true},
+		{id: name + ".read", title: "read by a cold start and a list, " + work, unit: "MB", isCost: true,
+			secondary: true},
+		{id: name + ".reads", title: "read requests of a cold start and a list, " + work, unit: "1", isCost: true,
 			secondary: true},
 	}
 	r := cardRow(name, members, metrics, func(ctx context.Context, b *bench, c *cardCluster, _ int) (sample, error) {

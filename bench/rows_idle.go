@@ -57,7 +57,7 @@ var idleFigures = []metric{
 	{id: "anon", title: "RssAnon", unit: "MiB", isCost: true},
 	{id: "txns", title: "transactions", unit: "/s"},
 	{id: "p99", title: "p99 of transactions", unit: "ms", isCost: true},
-	{id: "stop", title: "left for the stop", unit: "KiB/s", isCost: true},
+	{id: "stop", title: "writes delayed until a stop", unit: "KiB/s", isCost: true},
 }
 
 // idleLayers are limpet's own counts of its bytes. The ids are the names of the layers.

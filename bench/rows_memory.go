@@ -31,7 +31,7 @@ func rssRow() *row {
 			metric{id: "rss." + at.name + ".anon", title: "RssAnon " + at.title, unit: "MiB", isCost: true})
 	}
 	r.metrics = append(r.metrics,
-		metric{id: "rss.peak", title: "VmHWM at the end", unit: "MiB", isCost: true, secondary: true})
+		metric{id: "rss.peak", title: "peak RSS with 100 k keys and load", unit: "MiB", isCost: true, secondary: true})
 	r.run = func(ctx context.Context, b *bench, r *row) error {
 		return b.runRounds(ctx, r, func(ctx context.Context, s *side, _ int) (sample, error) {
 			return b.measureMemory(ctx, s)

@@ -17,10 +17,11 @@ const (
 func restartRow() *row {
 	r := &row{name: "restart", metrics: []metric{
 		{id: "restart.ready", title: "restart with 1 M revisions", unit: "s", isCost: true, charted: true},
-		{id: "restart.cpu", title: "server CPU of the restart", unit: "s", isCost: true, secondary: true},
-		{id: "restart.rss", title: "RSS after the restart", unit: "MiB", isCost: true, secondary: true},
-		{id: "restart.anon", title: "RssAnon after the restart", unit: "MiB", isCost: true, secondary: true},
-		{id: "restart.disk", title: "data folder before the restart", unit: "MiB", isCost: true, secondary: true},
+		{id: "restart.cpu", title: "CPU of a restart with 1 M revisions", unit: "s", isCost: true, secondary: true},
+		{id: "restart.rss", title: "RSS after a restart, 1 M revisions", unit: "MiB", isCost: true, secondary: true},
+		{id: "restart.anon", title: "RssAnon after a restart, 1 M revisions", unit: "MiB", isCost: true,
+			secondary: true},
+		{id: "restart.disk", title: "data directory with 1 M revisions", unit: "MiB", isCost: true, secondary: true},
 	}}
 	r.run = func(ctx context.Context, b *bench, r *row) error { return b.runRounds(ctx, r, b.measureRestart) }
 	return r
