@@ -220,12 +220,15 @@ func TestFiguresAreMeasured(t *testing.T) {
 	idle := func(column int) []string {
 		return []string{cell(limpet, column), cell(etcd, column), cell(kine, column)}
 	}
-	rate := func(row string) []string { return []string{cell(row, 0), cell(row, 1), cell(row, 2)} }
+	all := func(row string) []string { return []string{cell(row, 0), cell(row, 1), cell(row, 2)} }
 	want := [][]string{
 		idle(0), idle(1), idle(4),
 		{cell(livedIn+"limpet", 0), cell(livedIn+"etcd", 0), cell("lived-in, no elections | kine", 0)},
-		rate(puts),
-		rate("puts/s on a card, objects of 3 to 30 KiB (1/s)"), rate("puts/s on a card, random values of 4 KiB (1/s)"),
+		all(puts),
+		all("↓ time to apply a chart of 300 objects (s)"),
+		all("↓ p99 of Kubernetes writes during a compaction (ms)"),
+		all("↓ p99 of Kubernetes writes during a snapshot (ms)"),
+		all("↓ time from a power cut until the API server is ready (s)"),
 		{cell(silent, 0), cell(silent, 1), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},
 	}

@@ -39,25 +39,40 @@ const idleMethod = `
 All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
 the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely for one replay, so the
 share that the replay used up counts instead. A checkpoint of SQLite counts only if it falls into the replay.
-"Left for the stop" is what a clean stop then writes, spread over the idle time. It is an upper limit for the writes that
+Delayed writes are those of a clean stop, spread over the idle time. That is an upper limit for the writes that
 were put off, since it includes those from building the state.
 Wake-ups are voluntary context switches. RssAnon is the median of a reading each second.
 The figures of three members are sums, and the one API server talks to a follower.
 `
 
+const apiNote = `
+One real kube-apiserver uses the store with mutual TLS, on aged data. Each member has a
+[fair card](README.md#the-fair-card), a model of an A1 card. [README.md](README.md#through-kube-apiserver) has the
+method. kine runs one round, answers before it syncs, and has no snapshots.
+`
+
+const apiLimits = `
+**Where the API server is the limit.** It shares two cores with the members. More than half of limpet's time for the
+chart remains on a disk without delays. After a power cut, the API server starts when the store answers, and needs the
+rest of the time. During a compaction or a snapshot, the card is the limit.
+
+The snapshot row compares two commands. limpet's sends its file to the card in pieces. etcdctl syncs it at once, which
+would delay a sole member of limpet, too. Linux may also write a file by itself: after 30 s, or if memory is short.
+`
+
 const cardNote = `
-Each member has a device with the limits of an A1 card: 10 MB and 500 writes a second, and 1500 reads. Reading is also
-limited to 40 MB a second, about as in a Raspberry Pi 4. **A real card differs**: here a flush costs only one write,
-the device never pauses, and the processor is fast. The rates of the later sections are from a fast disk.
+Rates and latencies are from the [fair card](README.md#the-fair-card), a model of an A1 card with flushes and pauses.
+Compactions and cold starts use a throttle: 10 MB and 500 writes a second, and 40 MB and 1500 reads. There a flush costs
+only one write, and the device never pauses. **No real card was measured**, and the processor is faster than a board's.
+The rates of the later sections are from a fast disk.
 `
 
 const cardMethod = `
-- **The card** is an ext4 image on a loop device, with 128 KiB of read-ahead. A control group slows the server down.
-  ext4's journal is not slowed down, which favours a store that often changes the size or the blocks of a file.
-  Its bytes are counted, and a rate is cut to what 10 MB a second allow for all bytes.
-  Bytes written are those of one card, also with three members.
-- **Rates** are those of 20 clients, over four times the usual window. What a store writes afterwards, until it has
-  stopped, counts in its bytes, and the time that a card needs for it counts in its rate. That matters most for kine,
+- **The card** is an ext4 image on a loop device, with 128 KiB of read-ahead. The throttle is a control group.
+  It does not slow ext4's journal down, which favours a store that often changes the size or the blocks of a file.
+  Bytes written include the journal, and are those of one card, also with three members.
+- **Rates** are those of 20 clients, over four times the usual window. Delayed writes come afterwards, until a store
+  has stopped. They count in its bytes, and their time on a card counts in its rate. That matters most for kine,
   which answers before it syncs. Its latencies do not include these writes. kine runs one round.
 - **Objects** have 9.8 kB on average, and go to 2000 keys. Each consists of one to four recorded objects, mostly Pods.
   A batch of plain copies would deflate to 0.08 of its size. So the letters and digits of each copy are exchanged for
@@ -71,8 +86,6 @@ const cardMethod = `
   Its cold starts come before that, after it, and after a defragmentation. For the random updates, the device has its full speed,
   and the last compaction waits for its space. The row join uses the same site.
 - **A scattered compaction** follows 20 000 puts of 3000 bytes to random keys, of which half survive.
-- **p99** includes waits that a real card does not have. Linux grants the limits for 100 ms at a time, so a store that uses them up
-  sooner waits longer for the next grant.
 `
 
 const restoreNote = `limpet restores its continuous backup from a folder.
@@ -169,6 +182,8 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.add("## Overview")
 	d.addChart("overview", "Ratios of limpet to etcd", overviewChart(d.rows, d.rec))
 	d.add("## An idle k3s", idleNote, idleTables(d.rec), limits["idle"]+idleMethod)
+	d.add("## Through kube-apiserver", apiNote, commonTable(d.group("api"), threeStores, d.rec, false))
+	d.add(apiLimits, commonTable(d.group("api"), threeStores, d.rec, true))
 	d.add("## At the speed of an SD card", cardNote, commonTable(d.group("card"), threeStores, d.rec, false))
 	d.addFolded("Latencies and further costs", commonTable(d.group("card"), threeStores, d.rec, true))
 	d.add(cardMethod)
