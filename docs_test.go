@@ -227,7 +227,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		all(puts),
 		all("↓ time to apply a chart of 300 objects (s)"),
 		all("↓ p99 of Kubernetes writes during a compaction (ms)"),
-		all("↓ p99 of Kubernetes writes during a snapshot (ms)"),
+		all("↓ p99 of Kubernetes writes during the store's own snapshot command (ms)"),
 		all("↓ time from a power cut until the API server is ready (s)"),
 		{cell(silent, 0), cell(silent, 1), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},

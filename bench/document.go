@@ -48,7 +48,7 @@ The figures of three members are sums, and the one API server talks to a followe
 const apiNote = `
 One real kube-apiserver uses the store with mutual TLS, on aged data. Each member has a
 [fair card](README.md#the-fair-card), a model of an A1 card. [README.md](README.md#through-kube-apiserver) has the
-method. kine runs one round, answers before it syncs, and has no snapshots.
+method. kine runs one round, answers before it syncs, and has no snapshots. Members use no TLS among themselves.
 `
 
 const apiLimits = `
@@ -56,8 +56,9 @@ const apiLimits = `
 chart remains on a disk without delays. After a power cut, the API server starts when the store answers, and needs the
 rest of the time. During a compaction or a snapshot, the card is the limit.
 
-The snapshot row compares two commands. limpet's sends its file to the card in pieces. etcdctl syncs it at once, which
-would delay a sole member of limpet, too. Linux may also write a file by itself: after 30 s, or if memory is short.
+The snapshot row compares two commands. limpet's sends its file to the card in pieces. etcdctl syncs it at once.
+With a client that does the same, a sole limpet had a p99 of 5.5 s, in one round. Linux may also write a file by itself:
+after 30 s, or if memory is short.
 `
 
 const cardNote = `

@@ -32,7 +32,7 @@ func kubeRow(name string, members int) *row {
 	metrics := []metric{
 		{id: "chart", title: "time to apply a chart of 300 objects", unit: "s"},
 		{id: "compaction.p99", title: "p99 of Kubernetes writes during a compaction", unit: "ms"},
-		{id: "snapshot.p99", title: "p99 of Kubernetes writes during a snapshot", unit: "ms"},
+		{id: "snapshot.p99", title: "p99 of Kubernetes writes during the store's own snapshot command", unit: "ms"},
 		{id: "cut", title: "time from a power cut until the API server is ready", unit: "s"},
 		{id: "chart.fast", title: "time to apply the chart on a disk without delays", unit: "s", secondary: true},
 		{id: "quiet.p99", title: "p99 of Kubernetes writes without other work", unit: "ms", secondary: true},
