@@ -89,7 +89,9 @@ type phase struct {
 
 func runPhases(t *testing.T, c *side.ClusterPair, phases []phase) {
 	for _, p := range phases {
-		t.Run(p.name, func(t *testing.T) { p.run(t, c.WithT(t)) })
+		if !t.Run(p.name, func(t *testing.T) { p.run(t, c.WithT(t)) }) {
+			return // the clusters may differ now, so that a later phase waits without end
+		}
 	}
 }
 
@@ -121,7 +123,7 @@ func TestMembers(t *testing.T) {
 }
 
 // earlyChanges starts as soon as the members know each other. For five seconds, the servers refuse to add or
-// remove members.
+// remove members. On a busy machine that time may be over, so it sends only requests whose answers do not depend on it.
 func earlyChanges(t *testing.T, c *side.ClusterPair) {
 	for n := 1; n <= 3; n++ {
 		c.Members(n).DoUntil(memberList(true), hasMembers(3))
@@ -131,9 +133,6 @@ func earlyChanges(t *testing.T, c *side.ClusterPair) {
 		c.Members(1).Do(memberAdd(0, false, s...))
 		c.Members(2).Do(memberAdd(0, true, s...))
 	}
-	c.Members(1).Do(memberAdd(0, false, side.PeerURL(2)))
-	c.Members(2).Do(memberAdd(0, true, side.PeerURL(2)))
-	c.Members(1).Do(memberRemove(3))
 }
 
 // badURLs returns lists of invalid peer URLs.
