@@ -152,12 +152,16 @@ func (n *node) normalize(sorted bool, moments *[]time.Time) {
 // maxExpirationDifference is how much the expirations of the two servers may differ for the same request.
 const maxExpirationDifference = 20 * time.Second
 
+// asGo127 removes what depends on the version of encoding/json: how it writes invalid UTF-8, and one of its errors.
+var asGo127 = strings.NewReplacer(`\ufffd`, "\ufffd",
+	"into Go struct field .peerURLs of type string", "into .peerURLs.0 of type string")
+
 // difference describes the difference between two answers in one line. It returns "" if there is none.
 func difference(want, got answer) string {
 	switch {
 	case want.status != got.status:
 		return fmt.Sprintf("status %s, want %s", got.status, want.status)
-	case want.body != got.body:
+	case asGo127.Replace(want.body) != asGo127.Replace(got.body):
 		return "another body"
 	case !maps.Equal(want.header, got.header):
 		return "other headers"
