@@ -229,13 +229,13 @@ func (p *diffPrinter) printValues(d difference) error {
 	return printChangedLines(p.w, before, after)
 }
 
-// displayText returns a value as text: JSON indented, and an object of Kubernetes in protobuf as YAML. ok is false if
-// it is not text.
+// displayText returns a value as text: JSON indented, and a Secret or an object of Kubernetes in protobuf as YAML. ok
+// is false if it is not text.
 func displayText(kv *mvccpb.KeyValue) (text string, ok bool) {
 	switch {
 	case kv == nil:
 		return "", true
-	case printer.IsText(kv.Value):
+	case isPlainText(kv.Key, kv.Value):
 		return indentJSON(kv.Value), true
 	}
 	return objectText(kv.Key, kv.Value)

@@ -147,7 +147,7 @@ func (p *changePrinter) remember(c *keyhistory.Change) (before, after lastVersio
 		before = lastVersion{}
 	}
 	after = lastVersion{version: c.Version, size: c.Size, object: kubeobject.Read(c.Value)}
-	if p.showValues && !p.asJSON && !printer.IsText(c.Value) {
+	if p.showValues && !p.asJSON && !isPlainText(c.Key, c.Value) {
 		after.text, _ = objectText(c.Key, c.Value)
 	}
 	if p.last == nil || p.lastBytes > maxLastBytes {

@@ -50,6 +50,14 @@ func objectText(key, value []byte) (text string, ok bool) {
 	return text, true
 }
 
+// isPlainText reports whether --values prints a value without objectText. A Secret in JSON is text, but must be masked.
+func isPlainText(key, value []byte) bool {
+	if !printer.IsText(value) {
+		return false
+	}
+	return !kubeobject.IsSecret(string(key), value) || !kubeobject.IsStored(value)
+}
+
 // indentJSON returns other text than an object or array of JSON as it is.
 func indentJSON(text []byte) string {
 	value := bytes.TrimSpace(text)

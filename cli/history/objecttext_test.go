@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"errors"
 	"regexp"
 	"strings"
 	"testing"
@@ -42,6 +43,27 @@ func TestDiffShowsOnlyThatSecretChanged(t *testing.T) {
 	want := regexp.MustCompile(`data:\n    -   k: \(hidden \w{6}\)\n    \+   k: \(hidden \w{6}\)\n`)
 	if err != nil || !want.MatchString(out.String()) {
 		t.Errorf("got %v and\n%s", err, &out)
+	}
+}
+
+// TestSecretInJSONIsHidden has what kube-apiserver stores with --storage-media-type=application/json.
+func TestSecretInJSONIsHidden(t *testing.T) {
+	const secret = `{"kind":"Secret","apiVersion":"v1","metadata":{"name":"web","uid":"1"},"data":{"k":"c2VjcmV0"}}`
+	kv := &mvccpb.KeyValue{Key: []byte("/registry/secrets/default/web"), Value: []byte(secret)}
+	var diff, history, get strings.Builder
+	change := &keyhistory.Change{Key: kv.Key, Version: 1, Value: kv.Value}
+	err := errors.Join(
+		(&diffPrinter{w: &diff, showValues: true}).print(difference{'+', nil, kv}),
+		(&changePrinter{w: &history, showValues: true}).print(change),
+		(&keyPrinter{w: &get, decodes: true}).print(kv))
+	if err != nil {
+		t.Fatal(err)
+	}
+	printed := map[string]string{"diff": diff.String(), "history": history.String(), "get": get.String()}
+	for command, out := range printed {
+		if strings.Contains(out, "c2VjcmV0") || !strings.Contains(out, "k: (hidden ") {
+			t.Errorf("%s prints\n%s", command, out)
+		}
 	}
 }
 
