@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"
 	"limpet/testtime"
@@ -289,6 +291,35 @@ func TestServeFetchRefusesAnotherHistory(t *testing.T) {
 			request := must(json.Marshal(fetchRequest{After: own.Index, Hash: hashOfEntry(e)}))
 			if _, err := leader.ServeFetch(t.Context(), request); !errors.Is(err, want) {
 				t.Errorf("%+v: got %v, want %v", e, err, want)
+			}
+		}
+	})
+}
+
+func TestFetcherRefusesDamagedEntries(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var answer fetchAnswer
+		fetch := func(context.Context, uint64, []byte) ([]byte, error) { return json.Marshal(answer) }
+		leader, follower := newCluster(t, network, 3, func(cfg *Config) { cfg.Fetch = fetch }).leaderAndFollower()
+		time.Sleep(time.Second) // the follower applies all entries
+		next := follower.cfg.Store.Applied() + 1
+		whole := entry.AppendSum(entry.Begin(entry.Head{Format: 2}, 0, 0)) // format 1 has no checksum
+		damaged := slices.Clone(whole)
+		damaged[len(damaged)/2] ^= 1
+		for _, c := range []struct {
+			name  string
+			entry raft.Log
+			want  error
+		}{
+			{"the next entry", raft.Log{Index: next, Data: whole}, nil},
+			{"a gap", raft.Log{Index: next + 1, Data: whole}, entry.ErrMalformed},
+			{"a flipped bit", raft.Log{Index: next, Data: damaged}, entry.ErrMalformed},
+		} {
+			answer.Entries = []*raft.Log{&c.entry}
+			got, err := follower.fetcher.ask(leader.id)
+			if !errors.Is(err, c.want) || (len(got.Entries) > 0) != (c.want == nil) {
+				t.Errorf("%s: got %d entries and %v, want %v", c.name, len(got.Entries), err, c.want)
 			}
 		}
 	})
