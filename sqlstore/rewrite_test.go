@@ -129,3 +129,15 @@ func TestSetChecksumsPassesNoDamageOn(t *testing.T) {
 	put(s, "other", "value")
 	flush(t, s)
 }
+
+// TestInterruptEndsARewrite checks that a member which stops need not wait for a copy of its whole database.
+func TestInterruptEndsARewrite(t *testing.T) {
+	s := newStore(t, Config{})
+	put(s, "k", "v")
+	flush(t, s)
+	had := s.HasChecksums()
+	s.Interrupt()
+	if err := s.SetChecksums(t.Context(), !had); !errors.Is(err, ErrClosed) || s.HasChecksums() != had {
+		t.Errorf("got %v and checksums %t, want ErrClosed and %t", err, s.HasChecksums(), had)
+	}
+}
