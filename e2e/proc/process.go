@@ -47,6 +47,7 @@ func (p *Process) Launch(args ...string) {
 	cmd.Env = append(cleanEnv(), p.Env...)
 	cmd.Stdout, cmd.Stderr = p.Log, p.Log
 	cmd.SysProcAttr = killWithParent()
+	cmd.WaitDelay = time.Minute // a child that outlives the program keeps its output open
 	p.Log.startRun(strings.Join(cmd.Args, " "))
 	if err := cmd.Start(); err != nil {
 		p.t.Fatalf("start %s: %v", cmd, err)
