@@ -28,21 +28,26 @@ const (
 		limpet cert ca >ca.crt
 		chown postgres patroni.*
 		for line in "protocol: https" "cacert: $PWD/ca.crt" "cert: $PWD/patroni.crt" "key: $PWD/patroni.key"; do
-			sed -i "/^etcd3:/a\\  $line" config.yml
+			sed -i "/^etcd:/a\\  $line" config.yml
 		done
 		systemctl restart patroni`
 )
 
 // TestFailoverOfPatroni types docs/patroni.md. The primary's board, which also leads limpet, is lost twice while a
-// client writes: first it is unplugged; then, with TLS, it loses its network but keeps running.
+// client writes: first it is unplugged, with the v3 API; then, with the page's v2 API and TLS, it loses its network but
+// keeps running.
 func TestFailoverOfPatroni(t *testing.T) {
 	skipUnlessFailover(t)
 	u := newTutorialWith(t, []string{"patroni", "postgresql", "python3-etcd"})
 	u.leftOut = " --k3s"
 	u.follow("tutorial.md", "1", "4", "5")
 	u.follow("patroni.md")
+	u.renamePatroniSection("etcd", "etcd3")
 	u.checkFailover(0, func(m *Machine) { u.unplug(m, "patroni") }, u.plugIn)
 
+	// Those who switch have no v2 keys yet.
+	u.machines["board1"][0].Must("/usr/bin/curl -sf -XDELETE 'http://127.0.0.1:2379/v2/keys/service?recursive=true'")
+	u.renamePatroniSection("etcd3", "etcd")
 	primary, standby := u.waitForPrimary()
 	for _, m := range []*Machine{standby, primary} {
 		m.Start("TLS", patroniWithTLS).MustSucceed()
@@ -52,6 +57,18 @@ func TestFailoverOfPatroni(t *testing.T) {
 		m.Must("! " + isPrimary)
 		u.network.Heal(m.Host)
 	})
+}
+
+// renamePatroniSection switches to another API of limpet, as the page says.
+func (u *tutorial) renamePatroniSection(from, to string) {
+	u.t.Helper()
+	primary, standby := u.waitForPrimary()
+	for _, m := range []*Machine{standby, primary} {
+		m.Must(fmt.Sprintf("systemctl stop patroni && sed -i s/^%s:/%s:/ /etc/patroni/config.yml", from, to))
+	}
+	primary.Must("systemctl start patroni")
+	primary.waitOutput("patronictl -c /etc/patroni/config.yml list", "Leader")
+	standby.Must("systemctl start patroni")
 }
 
 // waitForPrimary waits until one board is the primary, and the other its synchronous standby.
