@@ -18,14 +18,9 @@ type backupOrder struct{ folder, publicKey, keyFile string }
 func TestBackupOrdersBesideARelease(t *testing.T) {
 	forEachReleaseSince(t, withSiteFiles, func(t *testing.T, release string) {
 		members, current := startMembers(t, release, 3, "--backup-interval=200ms"), currentProgram(t)
-		restart := func(s *proc.Server, o backupOrder) {
-			s.Terminate(waitTimeout)
-			proc.Flags("--backup="+o.folder, "--backup-public-key="+o.publicKey)(s)
-			s.Run()
-		}
 		for _, s := range members[1:] {
 			s.Use(current)
-			restart(s, backupOrder{})
+			restartWithOrder(s, backupOrder{})
 		}
 		var past []backupOrder
 		var want backupOrder
@@ -41,21 +36,53 @@ func TestBackupOrdersBesideARelease(t *testing.T) {
 				want.folder = t.TempDir()
 				want.publicKey, want.keyFile = newBackupKeys(t, current)
 				past = append(past, want)
-				restart(s, want)
+				restartWithOrder(s, want)
 				run(t, current, "backup", "enable", want.folder, "--data-dir="+s.DataDir)
 			case kind == 1 && step > 3:
 				want = past[random.IntN(len(past))]
-				restart(upgraded, want)
+				restartWithOrder(upgraded, want)
 				run(t, current, "backup", "enable", want.folder, "--data-dir="+upgraded.DataDir)
 			case kind == 2 && step > 3:
 				want = backupOrder{}
 				run(t, current, "backup", "disable", "--data-dir="+upgraded.DataDir)
 			default:
-				restart(s, past[(step/2)%len(past)])
+				restartWithOrder(s, past[(step/2)%len(past)])
 			}
 			waitOrder(t, members, want)
 		}
 	})
+}
+
+// TestRetiredValuesOfARelease lets a release replace the backup's destination and key. After the upgrade, flags with
+// the old values must not bring them back.
+func TestRetiredValuesOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withAncestors, func(t *testing.T, release string) {
+		members := startMembers(t, release, 2, "--backup-interval=200ms")
+		var retired, newest backupOrder
+		for _, order := range []*backupOrder{&retired, &newest} {
+			order.folder = t.TempDir()
+			order.publicKey, order.keyFile = newBackupKeys(t, release)
+			restartWithOrder(members[0], *order)
+			run(t, release, "backup", "enable", order.folder, "--data-dir="+members[0].DataDir)
+			waitOrder(t, members, *order)
+		}
+
+		for _, s := range members {
+			s.Kill()
+			s.Use(currentProgram(t))
+		}
+		startAll(t, members)
+
+		restartWithOrder(members[0], retired)
+		waitOrder(t, members, newest)
+	})
+}
+
+// restartWithOrder restarts a member with the flags of an order.
+func restartWithOrder(s *proc.Server, o backupOrder) {
+	s.Terminate(waitTimeout)
+	proc.Flags("--backup="+o.folder, "--backup-public-key="+o.publicKey)(s)
+	s.Run()
 }
 
 // waitOrder waits until all members have stored an order, and its destination gets a new write.

@@ -69,9 +69,9 @@ func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes)
 }
 
 // notCompared has the commands that print JSON only on an installed board, or beside a second cluster. For the first
-// two, TestReleasedJSON in their packages has the released fields. For the others, TestK3sOnThreeServers and
+// three, TestReleasedJSON… in their packages has the released fields. For the others, TestK3sOnThreeServers and
 // TestOwnerErrs in e2e/install have them.
-var notCompared = []string{"backup enable", "k3s setup", "k3s add-node", "member rejoin"}
+var notCompared = []string{"backup enable", "k3s setup", "k3s reset", "k3s add-node", "member rejoin"}
 
 // TestJSON runs every command with JSON output, of a release and of the current program, each on its own
 // member. Every key of the release must still exist, with the same type.
@@ -255,5 +255,14 @@ func checksumsJSONOutputs(t *testing.T, path string) map[string]string {
 	proc.Flags("--backup=")(s)
 	s.Run()
 	add("backup end", dataDir)
+
+	if slices.Contains(helpOf(t, path, "backup").subcommands, "disable") { // since withAncestors
+		s.Terminate(waitTimeout)
+		folder = t.TempDir()
+		proc.Flags("--backup=" + folder)(s)
+		s.Run()
+		waitBackupRemembered(t, s, folder)
+		add("backup disable", dataDir)
+	}
 	return out
 }

@@ -22,6 +22,7 @@ var releases = []string{
 	withChecksums,
 	withCompression,
 	withSiteFiles,
+	withAncestors,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -36,6 +37,9 @@ const withCompression = "8f221bcd"
 
 // withSiteFiles is the first release that has NAME.site, shared backup settings and limpet.db.compaction.
 const withSiteFiles = "4de6dff0"
+
+// withAncestors is the first release that stores all ancestors of a cluster, and retired values of the backup settings.
+const withAncestors = "c7d293bd"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves

@@ -177,6 +177,33 @@ func TestFirstContainerReturns(t *testing.T) {
 	all[0].awaitLog("has replaced this member's cluster")
 }
 
+// TestAncestorsOfARelease lets a release replace a cluster twice. The current program must know the first cluster from
+// the data directory of the third, and then from its backup.
+func TestAncestorsOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withAncestors, func(t *testing.T, release string) {
+		all, folder := newMachines(t, release, 4), t.TempDir()
+		for _, m := range all[:3] {
+			m.startWithBackup(folder, m.Name())
+			m.stop()
+		}
+		for _, m := range all {
+			m.program = currentProgram(t)
+		}
+
+		first := all[0]
+		original := first.dir
+		for _, successor := range all[2:] {
+			successor.startWithBackup(folder, "upgraded")
+			first.dir = filepath.Join(t.TempDir(), "data") // a member remembers that it was replaced
+			first.must(os.CopyFS(first.dir, os.DirFS(original)))
+			first.start()
+			first.awaitLog("has replaced this member's cluster")
+			first.stop()
+			successor.stop()
+		}
+	})
+}
+
 // TestUpgradeEndsAWrongYield upgrades a restored member that has yielded to the board that it replaces.
 func TestUpgradeEndsAWrongYield(t *testing.T) {
 	t.Parallel()

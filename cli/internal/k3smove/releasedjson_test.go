@@ -22,3 +22,11 @@ func TestReleasedJSON(t *testing.T) {
 		t.Errorf("got  %s, error %v\nwant %s", got, err, &want)
 	}
 }
+
+// TestReleasedJSONOfReset has the fields that limpet k3s reset prints in v0.6.0.
+func TestReleasedJSONOfReset(t *testing.T) {
+	const want = `{"deleted":0,"snapshot":"a.db"}`
+	if got, err := json.Marshal(resetResult{Snapshot: "a.db"}); err != nil || string(got) != want {
+		t.Errorf("got %s, error %v; want %s", got, err, want)
+	}
+}
