@@ -19,9 +19,46 @@ type disk struct {
 	writeTime    time.Duration
 	stalledUntil time.Time
 	err          error
+
+	syncTime  time.Duration
+	busyUntil time.Time // the end of the last sync or pause that the card has accepted
 }
 
-// SetDiskTime sets how long each write takes from now on. At first writes take no time.
+// syncsOf has the number of syncs of each operation. SQLite's checkpoint syncs the WAL, the database, and the header of
+// the next WAL.
+var syncsOf = map[string]time.Duration{"sync": 1, "commit": 1, "checkpoint": 3}
+
+// SetSyncTime sets how long each sync in the mounted folder takes from now on. The card serves one at a time.
+func (h *Host) SetSyncTime(d time.Duration) {
+	h.changeDisk(func() { h.disk.syncTime = d })
+}
+
+// PauseCard keeps the card busy for d, as the sync of another program does. Later syncs wait behind that.
+func (h *Host) PauseCard(d time.Duration) {
+	h.changeDisk(func() { h.disk.occupy(d) })
+}
+
+// occupy queues work at the card, and returns when it will be done.
+func (d *disk) occupy(work time.Duration) time.Time {
+	d.busyUntil = latest(d.busyUntil, time.Now()).Add(work)
+	return d.busyUntil
+}
+
+// awaitSyncsLocked waits until the card has served the syncs of p.
+func (h *Host) awaitSyncsLocked(p Point) {
+	syncs := syncsOf[p.Operation]
+	if syncs == 0 {
+		return
+	}
+
+	done := h.disk.occupy(syncs * h.disk.syncTime)
+	for !h.killed && !isOver(done) {
+		waitLocked(h.disk.changed, done)
+	}
+}
+
+// SetDiskTime sets how long each call of BeforeWrite takes from now on, however many syncs follow it. For a slow card,
+// use SetSyncTime.
 func (h *Host) SetDiskTime(d time.Duration) {
 	h.changeDisk(func() { h.disk.writeTime = d })
 }

@@ -15,6 +15,7 @@
 //
 // A host that has mounted its folder has points: each file operation and each step of package point, and each write
 // to a connection. Network.OnPoint shows them to a test, and Host.Inject makes them slow, hang or fail.
+// Host.SetSyncTime charges each sync in that folder, one at a time.
 //
 // The clock stands still while a goroutine waits for a real socket or for a sync.Mutex. So code that runs here must
 // not hold a mutex while it waits for the network, a point or a timer; a point.Mutex can take its place.
@@ -24,8 +25,9 @@
 //
 //   - Scheduling, select and raft's random timeouts are not seeded. A seed repeats the faults, not the whole run.
 //   - All hosts have the same clock.
-//   - Files are real, and take no simulated time. For power cuts, see pointtest and e2e/chaos.
-//   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them.
+//   - Files are real, and only their syncs take simulated time. For power cuts, see pointtest and e2e/chaos.
+//   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them. The
+//     syncs with which it creates a file take no time.
 //   - Only a LANHost has broadcasts. There is no DNS and no TCP keepalive. A connection that is cut stays open until
 //     one side closes it.
 //

@@ -57,6 +57,7 @@ func (h *Host) pass(p Point) error {
 	for end := time.Now().Add(f.Delay); !h.killed && h.mends == mends && !isOver(end); {
 		waitLocked(h.disk.changed, end)
 	}
+	h.awaitSyncsLocked(p)
 	if h.killed && p.Kind == Write {
 		return ErrKilled
 	}

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -74,6 +75,28 @@ func TestClockAdvancesBehindPointMutex(t *testing.T) {
 		mu.Lock()
 		if waited := time.Since(began); waited != time.Hour {
 			t.Errorf("got the lock after %v, want an hour", waited)
+		}
+	})
+}
+
+func TestCardServesOneSyncAtATime(t *testing.T) {
+	Run(t, func(t *testing.T, network *Network) {
+		h := network.Host("10.0.0.1")
+		dir := TempDir(t)
+		h.Mount(dir)
+		h.SetSyncTime(time.Second)
+		h.PauseCard(time.Minute)
+
+		began := time.Now()
+		var wg sync.WaitGroup
+		for _, operation := range []string{"sync", "sync", "commit", "write"} {
+			// Owner: the test, which waits for it.
+			wg.Go(func() { _ = point.At(dir+"/file", operation) })
+		}
+		wg.Wait()
+
+		if got, want := time.Since(began), time.Minute+3*time.Second; got != want {
+			t.Errorf("a pause and three syncs took %v of simulated time, want %v", got, want)
 		}
 	})
 }

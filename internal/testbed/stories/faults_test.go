@@ -211,9 +211,9 @@ func (s *story) slowDown(b *board) {
 	if tooSlow {
 		line = sim.Line{Delay: 500*time.Millisecond + upTo(s.random, time.Second), BytesPerSecond: 16 << 10}
 	}
-	writeTime := upTo(s.random, 200*time.Millisecond)
-	s.step("slow %s: lines %+v, writes take %v", b.name, line, writeTime)
-	b.host.SetDiskTime(writeTime)
+	syncTime := upTo(s.random, 200*time.Millisecond)
+	s.step("slow %s: lines %+v, syncs take %v", b.name, line, syncTime)
+	b.host.SetSyncTime(syncTime)
 	for _, other := range s.boards {
 		for _, way := range [][2]*board{{b, other}, {other, b}} {
 			s.network.SetLine(way[0].host, way[1].host, line)
@@ -267,6 +267,7 @@ func (s *story) compact(b *board) {
 // mendDisk ends the faults at all points of a board.
 func (s *story) mendDisk(b *board) {
 	b.host.SetDiskTime(0)
+	b.host.SetSyncTime(0)
 	b.host.Mend()
 	b.diskDown = false
 }
