@@ -36,6 +36,8 @@ type peerMember struct {
 	sockets []io.Closer
 	jumps   atomic.Int64
 	set     func(*Config)
+
+	syncTime time.Duration // of its card; see setSyncTime
 }
 
 // shortTimeout is the election timeout of a cluster. A simulated clock does not reach it because of load.
@@ -85,6 +87,9 @@ func (p *peerMember) start() {
 		p.c.t.Fatal(err)
 	}
 	p.host = p.c.network.Host(ipOf(p.id))
+	if p.syncTime > 0 {
+		p.setSyncTime(p.syncTime)
+	}
 	streams, calls := newNetworkTransport(p.host), must(p.host.Listen("tcp", peersPort))
 	p.sockets = []io.Closer{streams, calls}
 	cfg := Config{

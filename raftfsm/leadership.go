@@ -93,6 +93,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 			}
 			last = id
 			if id != "" {
+				n.elector.setTimeout(n.cfg.ElectionTimeout)
 				n.proposer.send()
 				wait.Signal(n.reader.leaderSeen)
 			}

@@ -155,7 +155,7 @@ func (n *Node) openAll() error {
 	n.logs.Hooks = raftlog.Hooks{
 		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
 		OnBroken: n.cfg.OnBroken, NeededAbove: n.trimmer.neededAbove, StoreAgain: n.role.mustStoreAgain,
-		MayCompress: n.fsm.mayCompress, MayKeep: n.trimmer.mayKeep,
+		MayCompress: n.fsm.mayCompress, MayKeep: n.trimmer.mayKeep, BeforeTerm: n.elector.beforeTerm,
 	}
 	if !n.logs.Unsynced() { // entries that a power cut could still remove must not get into the database
 		if err := snaps.TrimAtStart(); err != nil {

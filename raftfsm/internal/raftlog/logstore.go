@@ -83,6 +83,8 @@ type Hooks struct {
 	MayKeep       func(bytes int64) bool         // reports whether so large a log may stay for that member
 
 	AfterStoring func(_ []*raft.Log, took time.Duration, bytes int) // entries were written and synced
+
+	BeforeTerm func(term uint64) // raft begins a new term
 }
 
 // sample says that bytesWritten was bytes after entry index was written.

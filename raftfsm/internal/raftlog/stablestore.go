@@ -27,18 +27,20 @@ const termRetryPause = time.Second
 // its vote could vote twice.
 type stableStore struct {
 	raft.StableStore
-	ctx       context.Context // ends when the node is closed
-	log       *slog.Logger
-	diskError *diskError
-	voteTerm  uint64 // term of the vote that raft is writing or has last written
-	writeVote func(term uint64, candidate []byte) error
-	timed     func(write func() error) error
+	ctx        context.Context // ends when the node is closed
+	log        *slog.Logger
+	diskError  *diskError
+	voteTerm   uint64 // term of the vote that raft is writing or has last written
+	writeVote  func(term uint64, candidate []byte) error
+	timed      func(write func() error) error
+	beforeTerm func(term uint64)
 }
 
 // Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
 func (l *Log) Stable(ctx context.Context, log *slog.Logger) raft.StableStore {
 	return &stableStore{
 		StableStore: l, ctx: ctx, log: log, diskError: &l.diskError, writeVote: l.meta.writeVote, timed: l.timed,
+		beforeTerm: l.Hooks.BeforeTerm,
 	}
 }
 
@@ -61,6 +63,9 @@ func (s *stableStore) SetUint64(key []byte, value uint64) error {
 func (s *stableStore) writeTerm(term uint64) {
 	if stored, err := s.GetUint64([]byte(KeyTerm)); err == nil && stored == term {
 		return // raft sets it again at each start
+	}
+	if s.beforeTerm != nil {
+		s.beforeTerm(term)
 	}
 	for tries := 1; ; tries++ {
 		err := s.timed(func() error { return s.StableStore.SetUint64([]byte(KeyTerm), term) })
