@@ -71,34 +71,40 @@ func (n *Node) applyFirstEntry(term uint64) error {
 	}
 }
 
-// followLeaderChanges handles raft's notices of new leaders. It sends the proposals and reads that
-// were waiting for a leader.
+// followLeaderChanges handles raft's notices of new leaders.
 func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 	last := raft.ServerID("")
+	at, id := n.raft.LeaderWithID() // raft may have found a leader before it had an observer
 	for {
+		if !isWitnessAddress(at) {
+			if id != "" {
+				n.noteLeader(memberID(id), id != last)
+			}
+			last = id
+		}
+
 		select {
 		case <-n.ctx.Done():
 			return
 		case o := <-seen:
 			leader := o.Data.(raft.LeaderObservation)
-			if isWitnessAddress(leader.LeaderAddr) {
-				continue
-			}
-			id := leader.LeaderID
-			if id != "" && id != last {
-				n.role.newestLeader.Store(&seenLeader{memberID(id), time.Now()})
-				if n.cfg.OnNewLeader != nil {
-					n.cfg.OnNewLeader(memberID(id))
-				}
-			}
-			last = id
-			if id != "" {
-				n.elector.setTimeout(n.cfg.ElectionTimeout)
-				n.proposer.send()
-				wait.Signal(n.reader.leaderSeen)
-			}
+			at, id = leader.LeaderAddr, leader.LeaderID
 		}
 	}
+}
+
+// noteLeader sends the proposals and reads that were waiting for a leader.
+func (n *Node) noteLeader(id uint64, isNew bool) {
+	if isNew {
+		n.role.newestLeader.Store(&seenLeader{id, time.Now()})
+		if n.cfg.OnNewLeader != nil {
+			n.cfg.OnNewLeader(id)
+		}
+	}
+
+	n.elector.setTimeout(n.cfg.ElectionTimeout)
+	n.proposer.send()
+	wait.Signal(n.reader.leaderSeen)
 }
 
 // Leading reports whether this member leads and serves requests. It is false once it has

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/logdir"
 	"limpet/raftfsm/internal/pace"
@@ -211,6 +212,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	point.Step(n.cfg.Dir, "observe raft")
 	n.raft, n.role.raft = started, started
 	n.role.started.Store(true)
 	seen := make(chan raft.Observation, 16)

@@ -35,3 +35,24 @@ func TestElectionThatOutlastsTheTimeout(t *testing.T) {
 		}
 	})
 }
+
+// TestFailoverAfterABusyStart has a member whose raft finds the leader before the start goes on. The witness must not
+// take it for one that has seen no leader, since it would delay its vote.
+func TestFailoverAfterABusyStart(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		leader, follower := newWitnessCluster(t, network, 2).leaderAndFollower()
+		dir := follower.cfg.Dir
+		follower.halt()
+		host := network.Host(ipOf(follower.id))
+		host.Mount(dir)
+		host.Inject(sim.Fault{At: func(p sim.Point) bool { return p.Operation == "observe raft" }, Delay: time.Second})
+		follower.start()
+		follower.put("k", "it serves")
+		time.Sleep(time.Minute)
+
+		leader.halt()
+		time.Sleep(4 * shortTimeout)
+		follower.put("k", "it leads")
+	})
+}
