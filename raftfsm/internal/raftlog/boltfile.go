@@ -49,6 +49,8 @@ type boltLayout struct {
 	pageSize    int
 	transaction uint64
 	from, to    int // the content is in the pages [from, to)
+	// isSmall means that these are the free list, and then a root of one page. bbolt itself allocates the root first.
+	isSmall bool
 }
 
 // parseBolt returns the content of a bbolt file. It returns an error if either head is damaged, since that may have
@@ -77,6 +79,8 @@ func parseBolt(data []byte) (buckets, boltLayout, error) {
 			return nil, boltLayout{}, err
 		}
 	}
+	hasRootLast := native.Uint64(head[16:]) == uint64(r.layout.from+1)
+	r.layout.isSmall = hasRootLast && r.layout.to == r.layout.from+2
 	return content, r.layout, nil
 }
 
@@ -151,7 +155,7 @@ func parseLeaf(page []byte) (map[string][]byte, error) {
 	return values, nil
 }
 
-// boltChange is a transaction. pages must be on disk before head is written.
+// boltChange is a transaction. It is atomic if pages is on disk before head is written.
 type boltChange struct {
 	layout      boltLayout // after the change
 	pages, head []byte
@@ -171,7 +175,7 @@ func (l boltLayout) change(transaction uint64, content buckets) boltChange {
 	}
 	leaf := encodeLeaf(root, boltIsBucket)
 	leafPages := (len(leaf) + l.pageSize - 1) / l.pageSize
-	next := boltLayout{pageSize: l.pageSize, transaction: transaction, from: boltFirstPage}
+	next := boltLayout{pageSize: l.pageSize, transaction: transaction, from: boltFirstPage, isSmall: leafPages == 1}
 	if next.from+1+leafPages > l.from {
 		next.from = max(l.to, boltFirstPage)
 	}

@@ -79,6 +79,9 @@ type metaFile struct {
 	hasSum  bool     // false if an older program has made the last change
 	problem error    // why the file cannot be used and must be made anew; os.ErrNotExist if it is missing
 	file    *os.File // nil until the first change in place
+
+	isTorn   bool       // limpet has written the head, which points to the content of another transaction
+	previous boltLayout // before the last change of this process; zero if there was none
 }
 
 // readMetaFile returns an error only if the file cannot be read for another reason than damage.
@@ -110,6 +113,7 @@ func (f *metaFile) decode(data []byte) error {
 	}
 	sum, want := content[ownBucket][keySum], contentSum(layout.transaction, content)
 	f.hasSum = bytes.HasPrefix(sum, want[:8])
+	f.isTorn = layout.isSmall && sum != nil && !f.hasSum
 	if f.hasSum && !bytes.Equal(sum, want) {
 		return errors.New("its checksum is wrong")
 	}
@@ -150,13 +154,14 @@ func checkSegmentList(state segmentList) error {
 	return nil
 }
 
-// metaFiles keeps the metadata in two files, so that either can mend the other. A change is complete in main before
-// it begins in spare, and is atomic in each.
+// metaFiles keeps the metadata in two files, so that either can mend the other. A change is complete in one before
+// it begins in the other. DESIGN.md has the argument, under "A vote takes two syncs".
 //
 // Invariant: after a write without an error, both files have content. So a term or a vote that another member has seen
 // survives the loss of either file, and an old block in either.
 type metaFiles struct {
 	main, spare *metaFile
+	interrupted *metaFile  // the file whose problem a crash explains; nil if there is none
 	contentMu   sync.Mutex // write holds it while it replaces content, and never while it waits for the disk
 	content     metadata
 	hasSum      bool
@@ -174,26 +179,44 @@ func readMetaFiles(dir string) (*metaFiles, error) {
 	if err := errors.Join(spareErr, mainErr); err != nil {
 		return nil, err
 	}
-	errOlder := errors.New("its content is older than what was last written")
-	if spare.problem == nil && !spare.hasSum {
-		spare.problem = errOlder
-	}
-	if main.problem == nil && spare.problem == nil {
-		mainAt, spareAt := main.layout.transaction, spare.layout.transaction
-		switch {
-		case mainAt < spareAt, mainAt == spareAt && !main.hasSum:
-			main.problem = errOlder
-		case mainAt > spareAt+1 && main.hasSum:
-			spare.problem = errOlder
-		}
-	}
+
 	m := &metaFiles{main: main, spare: spare}
+	m.rejectOlder()
 	for _, f := range []*metaFile{spare, main} {
 		if f.problem == nil {
 			m.content, m.hasSum, m.transaction = f.content, f.hasSum, f.layout.transaction
 		}
 	}
 	return m, nil
+}
+
+// rejectOlder sets the problem of each file that is torn, or behind the other one.
+func (m *metaFiles) rejectOlder() {
+	main, spare := m.main, m.spare
+	mainAt, spareAt := main.layout.transaction, spare.layout.transaction // 0 if a file cannot be parsed
+	areReadable := main.problem == nil && spare.problem == nil
+	reject := func(f *metaFile, isOlder bool) {
+		if isOlder && f.problem == nil {
+			f.problem = errors.New("its content is older than what was last written")
+		}
+	}
+
+	isMainOwn := main.hasSum || main.isTorn // an older program may be any number of transactions ahead of the copy
+	reject(spare, !spare.hasSum)
+	reject(spare, isMainOwn && mainAt > spareAt+1)
+	reject(main, main.isTorn || spareAt > mainAt+1)
+	if spare.problem == nil {
+		reject(main, mainAt < spareAt)
+		reject(main, mainAt == spareAt && !main.hasSum)
+	}
+
+	switch {
+	case !areReadable || !m.exists():
+	case spare.isTorn && spareAt == mainAt+1:
+		m.interrupted = spare
+	case main.isTorn && mainAt == spareAt, main.hasSum && mainAt+1 == spareAt:
+		m.interrupted = main
+	}
 }
 
 // exists reports whether at least one of the files can be used.
@@ -203,10 +226,10 @@ func (m *metaFiles) exists() bool { return m.main.problem == nil || m.spare.prob
 func (m *metaFiles) findings() (all []*Damage) {
 	spareIsMissing := errors.Is(m.spare.problem, os.ErrNotExist)
 	bothAreMissing := spareIsMissing && errors.Is(m.main.problem, os.ErrNotExist)
-	if m.main.problem != nil && !bothAreMissing {
+	if m.main.problem != nil && !bothAreMissing && m.main != m.interrupted {
 		all = append(all, &Damage{File: m.main.path, Err: m.main.problem})
 	}
-	if m.spare.problem != nil && !spareIsMissing {
+	if m.spare.problem != nil && !spareIsMissing && m.spare != m.interrupted {
 		all = append(all, &Damage{File: m.spare.path, Err: m.spare.problem})
 	}
 	return all
@@ -226,7 +249,7 @@ func (m *metaFiles) write(change func(*metadata)) error {
 		return err
 	}
 	m.transaction++
-	m.unfinished = append(m.main.steps(m.transaction, content), m.spare.steps(m.transaction, content)...)
+	m.unfinished = m.steps(content)
 	if err := m.finish(); err != nil {
 		return err
 	}
@@ -245,23 +268,61 @@ func (m *metaFiles) finish() error {
 	return nil
 }
 
-// steps returns the writes that give the file a new content. Each may be repeated.
-func (f *metaFile) steps(transaction uint64, content buckets) []func() error {
-	if f.problem != nil {
-		data, layout := newBolt(transaction, content)
-		f.layout, f.problem = layout, nil
-		return []func() error{func() error { return safefile.Write(f.path, data) }}
+// steps returns the writes that give both files the content of the newest transaction. Each may be repeated.
+func (m *metaFiles) steps(content buckets) []func() error {
+	if m.main.allowsQuick(m.transaction, content) && m.spare.allowsQuick(m.transaction, content) {
+		return []func() error{m.spare.quickStep(m.transaction, content), m.main.quickStep(m.transaction, content)}
 	}
-	c := f.layout.change(transaction, content)
-	f.layout = c.layout
-	return []func() error{
-		func() error { return f.writeAt(c.pages, c.pagesOffset()) },
-		func() error { return f.writeAt(c.head, c.headOffset()) },
+	return append(m.main.atomicSteps(m.transaction, content), m.spare.atomicSteps(m.transaction, content)...)
+}
+
+// allowsQuick reports whether a start could tell a torn change from damage. For that, the new content must be one
+// page, and must replace that of the last change but one.
+func (f *metaFile) allowsQuick(transaction uint64, content buckets) bool {
+	if f.problem != nil {
+		return false
+	}
+
+	replaced := f.layout.change(transaction, content).layout
+	replaced.transaction -= 2
+	return replaced == f.previous && replaced.isSmall
+}
+
+// quickStep returns a write with one sync, which a power cut can tear.
+func (f *metaFile) quickStep(transaction uint64, content buckets) func() error {
+	c := f.advance(transaction, content)
+	return func() error {
+		if err := f.writeAt(c.pages, c.pagesOffset(), false); err != nil {
+			return err
+		}
+		return f.writeAt(c.head, c.headOffset(), true)
 	}
 }
 
-// writeAt writes data and syncs it.
-func (f *metaFile) writeAt(data []byte, offset int64) error {
+// atomicSteps returns writes after each of which the file has its old or its new content.
+func (f *metaFile) atomicSteps(transaction uint64, content buckets) []func() error {
+	if f.problem != nil {
+		data, layout := newBolt(transaction, content)
+		f.layout, f.previous, f.problem = layout, boltLayout{}, nil
+		return []func() error{func() error { return safefile.Write(f.path, data) }}
+	}
+
+	c := f.advance(transaction, content)
+	return []func() error{
+		func() error { return f.writeAt(c.pages, c.pagesOffset(), true) },
+		func() error { return f.writeAt(c.head, c.headOffset(), true) },
+	}
+}
+
+// advance returns the next change, which the caller must write.
+func (f *metaFile) advance(transaction uint64, content buckets) boltChange {
+	c := f.layout.change(transaction, content)
+	f.previous, f.layout = f.layout, c.layout
+	return c
+}
+
+// writeAt writes data, and syncs the file if mustSync is set.
+func (f *metaFile) writeAt(data []byte, offset int64, mustSync bool) error {
 	if f.file == nil {
 		file, err := point.OpenFile(f.path, os.O_RDWR, 0)
 		if err != nil {
@@ -271,7 +332,7 @@ func (f *metaFile) writeAt(data []byte, offset int64) error {
 		f.file = file
 	}
 	_, err := point.WriteAt(f.file, data, offset)
-	if err == nil {
+	if err == nil && mustSync {
 		err = point.Sync(f.file)
 	}
 	if err != nil {

@@ -57,22 +57,105 @@ func TestEitherFileMendsTheOther(t *testing.T) {
 	}
 }
 
-// TestCrashWhileTheTermIsWritten stops after each step of a change. That is no damage, and leaves one of the two terms.
+// TestCrashWhileTheTermIsWritten stops after each step of an atomic change. That is no damage, and leaves one of the
+// two terms.
 func TestCrashWhileTheTermIsWritten(t *testing.T) {
 	for done := range 5 {
 		l, _ := writeLog(t, 100)
 		check(t, l.SetUint64([]byte(KeyTerm), 1))
 		m := l.meta.files
 		m.content.stable[KeyTerm][0] = 2
-		content := must(m.content.encode(m.transaction + 1))
-		steps := append(m.main.steps(m.transaction+1, content), m.spare.steps(m.transaction+1, content)...)
-		for _, step := range steps[:done] {
+		m.main.previous = boltLayout{} // as after a start
+		m.transaction++
+		for _, step := range m.steps(must(m.content.encode(m.transaction)))[:done] {
 			check(t, step())
 		}
 		kill(t, l)
 		if s, want := examine(t, l.dir), uint64(1+min(done/2, 1)); len(s.Findings) > 0 || s.Term() != want {
 			t.Errorf("after %d steps: term %d, %v; want %d", done, s.Term(), s.Findings, want)
 		}
+	}
+}
+
+// mixtures returns each file that has some blocks of before, and the others of after.
+func mixtures(before, after []byte) [][]byte {
+	all := [][]byte{before}
+	for at := 0; at < len(after); at += blockBytes {
+		block := after[at : at+blockBytes]
+		if bytes.Equal(block, before[at:at+blockBytes]) {
+			continue
+		}
+		for _, file := range all {
+			all = append(all, slices.Concat(file[:at], block, file[at+blockBytes:]))
+		}
+	}
+	return all
+}
+
+// TestPowerCutInAQuickChange tries each state that the change from vote 5 to vote 6 can leave. Then it also damages
+// the other file. Vote 5 was sent, so a start must never find an earlier one.
+func TestPowerCutInAQuickChange(t *testing.T) {
+	l, _ := writeLog(t, 100)
+	versions := map[string][][]byte{} // by the term of the vote
+	for term := range uint64(7) {
+		check(t, l.meta.writeVote(term, []byte("a")))
+		for _, name := range []string{metaName, copyName} {
+			versions[name] = append(versions[name], must(os.ReadFile(filepath.Join(l.dir, name))))
+		}
+	}
+	kill(t, l)
+
+	for _, step := range []struct {
+		torn, other string
+		otherTerm   int
+	}{{copyName, metaName, 5}, {metaName, copyName, 6}} {
+		whole := versions[step.other][step.otherTerm]
+		damaged := [][]byte{nil, make([]byte, len(whole))}
+		for _, earlier := range versions[step.other][:step.otherTerm] {
+			damaged = append(damaged, mixtures(earlier, whole)...)
+		}
+
+		for i, torn := range mixtures(versions[step.torn][5], versions[step.torn][6]) {
+			readBeside := func(other []byte) *metaFiles {
+				check(t, os.WriteFile(filepath.Join(l.dir, step.torn), torn, 0o600))
+				check(t, os.WriteFile(filepath.Join(l.dir, step.other), other, 0o600))
+				return must(readMetaFiles(l.dir))
+			}
+			for j, other := range damaged {
+				if m := readBeside(other); m.exists() && m.content.number(keyVoteTerm) < 5 {
+					t.Errorf("state %d of %s, damage %d: got vote %d", i, step.torn, j, m.content.number(keyVoteTerm))
+				}
+			}
+
+			if m := readBeside(whole); len(m.findings()) > 0 || m.content.number(keyVoteTerm) < 5 {
+				t.Errorf("state %d of %s: got vote %d, %v", i, step.torn, m.content.number(keyVoteTerm), m.findings())
+			}
+			kill(t, must(Open(l.dir, 0)))
+			if m := must(readMetaFiles(l.dir)); m.main.problem != nil || m.spare.problem != nil {
+				t.Errorf("state %d of %s, after a start: %v, %v", i, step.torn, m.main.problem, m.spare.problem)
+			}
+		}
+	}
+}
+
+// TestFewChangesOfAnOlderProgram matters since they leave an earlier checksum, as a torn change does.
+func TestFewChangesOfAnOlderProgram(t *testing.T) {
+	l, _ := writeLog(t, 100)
+	check(t, l.Close())
+	term := uint64(0)
+	for round := range 12 {
+		w := must(wal.Open(l.dir))
+		for range 1 + round%3 {
+			term++
+			check(t, w.SetUint64([]byte(KeyTerm), term))
+		}
+		check(t, w.Close())
+
+		if s := examine(t, l.dir); len(s.Findings) > 0 || s.Term() != term {
+			t.Fatalf("round %d: got term %d, %v; want %d", round, s.Term(), s.Findings, term)
+		}
+		l = must(Open(l.dir, 0))
+		check(t, l.Set([]byte("other"), []byte{byte(round / 2)}), l.Close())
 	}
 }
 

@@ -30,7 +30,15 @@ func TestPowerCutKeepsTermAndVote(t *testing.T) {
 	disk := pointtest.Watch(t, dir, spareName)
 	l := openSmall(t, dir)
 	disk.WantSyncedBefore("write", "wal-meta.*") // the pages before their head, and one file before the other
-	check(t, l.SetUint64([]byte("CurrentTerm"), 7), l.meta.writeVote(7, []byte("candidate")))
+	check(t, l.SetUint64([]byte("CurrentTerm"), 7))
+	disk.WantSynced()
+	disk.Stop()
+
+	disk = pointtest.Watch(t, dir, spareName)
+	disk.WantSyncedBefore("write", metaName, metaName) // a quick change
+	disk.WantSyncedBefore("write", copyName, copyName)
+	check(t, l.meta.writeVote(7, []byte("candidate")))
+	disk.WantSynced()
 	left := openSmall(t, disk.Cut())
 	if vote := must(left.Get([]byte("LastVoteCand"))); left.Term() != 7 || string(vote) != "candidate" {
 		t.Errorf("got term %d and the vote %q", left.Term(), vote)
