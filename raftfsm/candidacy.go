@@ -4,21 +4,51 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/witness/link"
 )
 
 // maxElectionTimeout bounds the doubling of the election timeout. It is enough for members of earlier releases, which
 // need 16 syncs for an election.
 const maxElectionTimeout = 16 * SlowSync
 
-// beforeTerm runs on raft's main goroutine before a new term is written.
+// observe is the filter of raft's observer, which raft calls on its own goroutines. It selects changes of the leader.
+func (e *elector) observe(o *raft.Observation) bool {
+	if request, ok := o.Data.(raft.RequestVoteRequest); ok {
+		e.voteRequest.Store(&request)
+	}
+	_, isLeader := o.Data.(raft.LeaderObservation)
+	return isLeader
+}
+
+// beforeTerm runs on raft's main goroutine before a new term is written. It returns the candidate for which raft is
+// about to vote, so that the term and the vote share a write; nil if there is none.
 //
-// A candidate doubles its election timeout, until there is a leader. The timer runs while votes are synced, so with a
-// fixed one, slow disks would never complete an election.
-func (e *elector) beforeTerm(uint64) {
+// Invariant: the log of that candidate is not older than this member's. After a restart, raft grants a stored vote
+// without comparing the logs.
+func (e *elector) beforeTerm(term uint64) (vote []byte) {
 	n := e.node
 	if n.role.started.Load() && n.raft.State() == raft.Candidate {
-		e.setTimeout(min(2*n.raft.ReloadableConfig().ElectionTimeout, maxElectionTimeout))
+		e.beginCandidacy(term)
+		return []byte(n.transport.LocalAddr())
 	}
+
+	request := e.voteRequest.Swap(nil)
+	if request == nil || request.Term != term || len(request.Addr) == 0 {
+		return nil
+	}
+	own, err := n.witness.log.lastPosition()
+	if err != nil || own.After(link.Position{Index: request.LastLogIndex, Term: request.LastLogTerm}) {
+		return nil
+	}
+	return request.Addr
+}
+
+// beginCandidacy doubles the election timeout, until there is a leader. raft's timer runs while votes are synced, so
+// with a fixed one, slow disks would never complete an election.
+func (e *elector) beginCandidacy(term uint64) {
+	n := e.node
+	e.setTimeout(min(2*n.raft.ReloadableConfig().ElectionTimeout, maxElectionTimeout))
 }
 
 // setTimeout sets how long raft waits for votes, and for a hand-over. The time after which it misses a leader stays.

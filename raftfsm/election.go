@@ -28,7 +28,8 @@ type elector struct {
 	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
-	restsUntil atomic.Pointer[time.Time] // see skipElection
+	restsUntil  atomic.Pointer[time.Time]               // see skipElection
+	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
 }
 
 // skipElection lets other members go first after this one has failed as their leader. Its line may carry only votes.

@@ -216,10 +216,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	n.raft, n.role.raft = started, started
 	n.role.started.Store(true)
 	seen := make(chan raft.Observation, 16)
-	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
-		_, ok := o.Data.(raft.LeaderObservation)
-		return ok
-	}))
+	n.raft.RegisterObserver(raft.NewObserver(seen, false, n.elector.observe))
 	// Owner: Node, for all of these; each ends when Close cancels ctx.
 	n.wg.Go(func() { n.followLeaderChanges(seen) })
 	n.wg.Go(func() { n.followOwnLeadership(leader) })

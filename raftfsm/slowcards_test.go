@@ -3,8 +3,12 @@ package raftfsm
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"limpet/internal/testbed/sim"
 )
@@ -54,5 +58,48 @@ func TestFailoverAfterABusyStart(t *testing.T) {
 		leader.halt()
 		time.Sleep(4 * shortTimeout)
 		follower.put("k", "it leads")
+	})
+}
+
+// TestRefusedCandidateGetsNoStoredVote matters since raft grants a stored vote without comparing the logs.
+func TestRefusedCandidateGetsNoStoredVote(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, voter := c.leaderAndFollower()
+		c.isolate(voter.id)
+		request := &raft.RequestVoteRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, Addr: []byte(serverID(leader.id))},
+			Term:      voter.Term() + 1, LastLogTerm: voter.LastTerm(), LastLogIndex: voter.raft.LastIndex() - 1,
+		}
+
+		for restarts := range 2 {
+			if got := voter.transport.CallSelf(request).(*raft.RequestVoteResponse); got.Granted {
+				t.Errorf("after %d restarts, a candidate with an older log gets the vote", restarts)
+			}
+			voter.halt()
+			voter.start()
+		}
+	})
+}
+
+func TestElectionTakesTwoSyncsOnEachMember(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		_, follower := c.leaderAndFollower()
+		c.mountAll()
+		var syncs atomic.Int64
+		network.OnPoint(func(p sim.Point) {
+			if p.Operation == "sync" && strings.HasPrefix(p.File, "wal-meta") {
+				syncs.Add(1)
+			}
+		})
+
+		c.handOverTo(follower)
+		time.Sleep(time.Second)
+		if got := syncs.Load(); got != 3*2 {
+			t.Errorf("three members have synced their terms and votes %d times", got)
+		}
 	})
 }

@@ -84,7 +84,8 @@ type Hooks struct {
 
 	AfterStoring func(_ []*raft.Log, took time.Duration, bytes int) // entries were written and synced
 
-	BeforeTerm func(term uint64) // raft begins a new term
+	// BeforeTerm is called when raft begins a new term. It returns a vote to store with the term, or nil.
+	BeforeTerm func(term uint64) (vote []byte)
 }
 
 // sample says that bytesWritten was bytes after entry index was written.

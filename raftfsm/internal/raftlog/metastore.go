@@ -96,8 +96,10 @@ func (m *metadata) setState(state segmentList) {
 	m.state = state
 }
 
+// writeVote stores a vote, and raises the current term to that of the vote.
 func (m *metaStore) writeVote(term uint64, candidate []byte) error {
 	return m.write(func(c *metadata) {
+		c.stable[KeyTerm] = binary.LittleEndian.AppendUint64(nil, max(term, c.number(KeyTerm)))
 		c.stable[keyVoteTerm] = binary.LittleEndian.AppendUint64(nil, term)
 		c.stable[keyVote] = bytes.Clone(candidate)
 	})

@@ -1,7 +1,9 @@
 package raftlog
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"time"
@@ -33,7 +35,8 @@ type stableStore struct {
 	voteTerm   uint64 // term of the vote that raft is writing or has last written
 	writeVote  func(term uint64, candidate []byte) error
 	timed      func(write func() error) error
-	beforeTerm func(term uint64)
+	beforeTerm func(term uint64) (vote []byte)
+	earlyVote  []byte // was stored with the current term, and raft has not cast it yet; else nil
 }
 
 // Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
@@ -64,11 +67,19 @@ func (s *stableStore) writeTerm(term uint64) {
 	if stored, err := s.GetUint64([]byte(KeyTerm)); err == nil && stored == term {
 		return // raft sets it again at each start
 	}
+
 	if s.beforeTerm != nil {
-		s.beforeTerm(term)
+		s.earlyVote = s.beforeTerm(term)
 	}
+	write := func() error {
+		if s.earlyVote != nil {
+			return s.writeVote(term, s.earlyVote)
+		}
+		return s.StableStore.SetUint64([]byte(KeyTerm), term)
+	}
+
 	for tries := 1; ; tries++ {
-		err := s.timed(func() error { return s.StableStore.SetUint64([]byte(KeyTerm), term) })
+		err := s.timed(write)
 		s.diskError.note(err)
 		switch {
 		case err == nil && tries == 1:
@@ -96,5 +107,22 @@ func (s *stableStore) Set(key, value []byte) error {
 	if string(key) != keyVote {
 		return s.StableStore.Set(key, value)
 	}
-	return s.timed(func() error { return s.writeVote(s.voteTerm, value) })
+	if s.earlyVote == nil {
+		return s.timed(func() error { return s.writeVote(s.voteTerm, value) })
+	}
+
+	if !bytes.Equal(value, s.earlyVote) {
+		return fmt.Errorf("the vote of term %d is stored for %s", s.voteTerm, s.earlyVote)
+	}
+	s.earlyVote = nil
+	return nil
+}
+
+// GetUint64 implements raft.StableStore. It hides an early vote. raft would take the request for a repeated one, and
+// would neither compare the logs nor restart its timer.
+func (s *stableStore) GetUint64(key []byte) (uint64, error) {
+	if string(key) == keyVoteTerm && s.earlyVote != nil {
+		return 0, nil
+	}
+	return s.StableStore.GetUint64(key)
 }

@@ -113,3 +113,26 @@ func TestVoteIsWrittenAtOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestEarlyVote(t *testing.T) {
+	l, _ := writeLog(t)
+	l.Hooks.BeforeTerm = func(uint64) []byte { return []byte("a") }
+	s := l.Stable(t.Context(), slog.New(slog.DiscardHandler))
+	check(t, s.SetUint64([]byte(KeyTerm), 5))
+	stored := must(readMetaFiles(l.dir))
+	if c := stored.content; c.number(KeyTerm) != 5 || c.number(keyVoteTerm) != 5 || string(c.stable[keyVote]) != "a" {
+		t.Fatalf("got %q, want term 5 with its vote", c.stable)
+	}
+	if got := must(s.GetUint64([]byte(keyVoteTerm))); got == 5 {
+		t.Error("raft finds a vote that it has not cast")
+	}
+
+	check(t, s.SetUint64([]byte(keyVoteTerm), 5))
+	if s.Set([]byte(keyVote), []byte("b")) == nil {
+		t.Error("a second candidate has got the vote")
+	}
+	check(t, s.Set([]byte(keyVote), []byte("a")))
+	if got := must(s.GetUint64([]byte(keyVoteTerm))); got != 5 || l.meta.files.transaction != stored.transaction {
+		t.Errorf("got a vote of term %d, want 5 without another write", got)
+	}
+}
