@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
@@ -39,16 +40,42 @@ func (e *elector) beforeTerm(term uint64) (vote []byte) {
 	}
 	own, err := n.witness.log.lastPosition()
 	if err != nil || own.After(link.Position{Index: request.LastLogIndex, Term: request.LastLogTerm}) {
+		e.rival.Store(nil) // the election may need this member as its candidate
 		return nil
 	}
 	return request.Addr
 }
 
-// beginCandidacy doubles the election timeout, until there is a leader. raft's timer runs while votes are synced, so
-// with a fixed one, slow disks would never complete an election.
+// beginCandidacy makes room for an election on slow disks. It does not block.
 func (e *elector) beginCandidacy(term uint64) {
 	n := e.node
+	// raft's timer runs while votes are synced. So it doubles with each term, until there is a leader.
 	e.setTimeout(min(2*n.raft.ReloadableConfig().ElectionTimeout, maxElectionTimeout))
+
+	// The requests for votes follow the write. A voter that became a candidate meanwhile would split the vote.
+	for _, id := range n.role.otherVoters() {
+		// Owner: the transport; ends with the answer, or with its timeout.
+		go n.transport.Ask(id, transport.Question{Kind: transport.Candidacy, Term: term})
+	}
+}
+
+// noteRival records that another member has become a candidate in term.
+func (e *elector) noteRival(term uint64) {
+	if term > e.node.logs.Term() {
+		e.rival.Store(new(time.Now()))
+	}
+}
+
+// hasRival reports whether the election of another member is under way.
+func (e *elector) hasRival() bool {
+	since := e.rival.Load()
+	return since != nil && time.Since(*since) < 2*e.node.cfg.ElectionTimeout
+}
+
+// endElection is called when there is a leader.
+func (e *elector) endElection() {
+	e.rival.Store(nil)
+	e.setTimeout(e.node.cfg.ElectionTimeout)
 }
 
 // setTimeout sets how long raft waits for votes, and for a hand-over. The time after which it misses a leader stays.

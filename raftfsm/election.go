@@ -13,12 +13,15 @@ import (
 	"limpet/witness/link"
 )
 
-// CandidateDelay is the time between the elections that several members start after they have lost
-// contact with the leader. It prevents split votes.
+// CandidateDelay and half an election timeout are the time between the turns of several members that have lost
+// their leader. The next one starts an election only if no earlier one has.
 const CandidateDelay = 150 * time.Millisecond
 
 // portChecks is how often the leader's port is checked within CandidateDelay.
 const portChecks = 5
+
+// pollPause is the time between two checks of a member that may soon be a candidate.
+const pollPause = CandidateDelay / portChecks
 
 // elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
 // member if its disk is slow or it makes no progress.
@@ -29,6 +32,8 @@ type elector struct {
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection
+	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
+	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
 	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
 }
 
@@ -43,24 +48,46 @@ func (e *elector) skipElection() {
 func (n *Node) Campaign(leader uint64) {
 	diskWorks := n.DiskErr() == nil && !n.logs.WriteHangs()
 	if n.Leader() == leader && leader != n.cfg.MemberID && n.role.isVoter() && diskWorks {
-		n.transport.StartElection()
+		n.elector.startElection()
 	}
+}
+
+// startElection makes this member a candidate, unless it or another one is about to become one.
+func (e *elector) startElection() {
+	next := e.node.raft.CurrentTerm() + 1
+	if !e.hasRival() && e.startedTerm.Swap(next) != next {
+		e.node.transport.StartElection()
+	}
+}
+
+// awaitTurn waits for so many members that should be candidates before this one, and then for a slow write of this
+// member's log. It returns false if term has ended meanwhile, or stop is closed.
+func (e *elector) awaitTurn(stop <-chan struct{}, term uint64, before int) bool {
+	n := e.node
+	turn := time.Now().Add(time.Duration(before) * (CandidateDelay + n.cfg.ElectionTimeout/2))
+	for n.raft.CurrentTerm() == term {
+		awaitsWrite := n.logs.WriteHangs() && time.Since(turn) < n.cfg.ElectionTimeout
+		if time.Since(turn) >= 0 && !awaitsWrite {
+			return true
+		}
+		if !wait.Sleep(stop, pollPause) {
+			break
+		}
+	}
+	return false
 }
 
 // CampaignIfEnded is for a raft stream from member that has broken. If that member leads and its process has ended,
 // this member starts an election, and does not wait for the election timeout. refuses reports whether the port of a
-// member refuses connections. CampaignIfEnded returns within some multiples of CandidateDelay, or when stop is closed.
+// member refuses connections. CampaignIfEnded returns within a few election timeouts, or when stop is closed.
 func (n *Node) CampaignIfEnded(stop <-chan struct{}, member uint64, refuses func(uint64, time.Duration) bool) {
+	term := n.raft.CurrentTerm()
 	if !n.elector.hasEnded(stop, member, refuses) {
 		return
 	}
-	rank := 0
-	for _, s := range n.Servers() {
-		if s.Voter && !s.Witness && s.ID != member && s.ID < n.cfg.MemberID {
-			rank++
-		}
-	}
-	if wait.Sleep(stop, time.Duration(rank)*CandidateDelay) {
+
+	_, first := n.elector.askVoters(member, term, true)
+	if n.elector.awaitTurn(stop, term, first) {
 		n.Campaign(member)
 	}
 }
@@ -75,7 +102,7 @@ func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uin
 		if refuses(leader, CandidateDelay) {
 			return true
 		}
-		if !wait.Sleep(stop, CandidateDelay/portChecks) {
+		if !wait.Sleep(stop, pollPause) {
 			return false
 		}
 	}
@@ -92,7 +119,7 @@ func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uin
 func (e *elector) watchLeaderContact() {
 	n := e.node
 	every := n.cfg.HeartbeatTimeout / 10
-	for left := every; wait.Sleep(n.ctx.Done(), max(left, every)); {
+	for left := every; wait.Sleep(n.ctx.Done(), left); {
 		n.witness.copier.requestWithoutElection()
 		if n.raft.State() != raft.Leader && time.Since(n.raft.LastContact()) > compareAfterSilence {
 			n.history.noteSilence()
@@ -104,6 +131,7 @@ func (e *elector) watchLeaderContact() {
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
 			if left -= time.Since(n.raft.LastContact()); left <= 0 {
 				e.campaignIfLeaderLost(n.Leader(), n.raft.CurrentTerm())
+				left = every
 			}
 		}
 	}
@@ -113,41 +141,47 @@ func (e *elector) watchLeaderContact() {
 // First it waits for the members that should be candidates before this one.
 func (e *elector) campaignIfLeaderLost(leader, term uint64) {
 	n := e.node
-	if n.cfg.Peers == nil || leader == n.cfg.MemberID || !n.role.isVoter() {
+	if leader == n.cfg.MemberID || !n.role.isVoter() {
 		return
 	}
-	voters, lost, first := e.askVoters(leader, term)
+	voters := len(n.role.voters())
+	lost, first := e.askVoters(leader, term, false)
 	if 2*(lost+1) <= voters { // this member counts, too
 		return
 	}
-	if !wait.Sleep(n.ctx.Done(), time.Duration(first)*CandidateDelay) {
+	if !e.awaitTurn(n.ctx.Done(), term, first) {
 		return
 	}
-	if n.raft.CurrentTerm() == term && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout {
+	if !e.hasRival() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout {
 		n.log.Info("a quorum has lost contact with the leader; starting an election", "leader", string(serverID(leader)), "without-contact", lost+1, "voters", voters)
 		n.Campaign(leader)
 	}
 }
 
-// askVoters asks the other voters about their contact with the leader. voters is the number of all
-// voters. lost is how many of the others have lost contact. first is how many of those should be
-// candidates before this member, because they have a newer log, or an equal one and a lower ID.
-func (e *elector) askVoters(leader, term uint64) (voters, lost, first int) {
+// askVoters asks the other voters about their contact with the leader. lost is how many of them have lost it. first is
+// how many of those should be candidates before this member, because they have a newer log, or an equal one and a lower
+// ID. If the leader has ended, all boards count as without contact, and one that does not answer has an equal log.
+func (e *elector) askVoters(leader, term uint64, hasEnded bool) (lost, first int) {
 	n := e.node
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout/4)
 	defer cancel()
-	ours := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
+
+	ours := n.LeaderContact(leader, term)
+	ours.Lost = false
 	var mu sync.Mutex // guards lost and first
 	var wg sync.WaitGroup
 	for _, s := range n.role.voters() {
-		voters++
-		if s.ID == leader || s.ID == n.cfg.MemberID {
+		isNeedless := s.Witness && hasEnded
+		if s.ID == leader || s.ID == n.cfg.MemberID || isNeedless {
 			continue
 		}
 		// Owner: this call; ends with the answer or its deadline.
 		wg.Go(func() {
 			h, err := e.askContact(ctx, s, leader, term)
-			if err != nil || !h.Lost {
+			if err != nil {
+				h = ours
+			}
+			if !h.Lost && !hasEnded {
 				return
 			}
 			mu.Lock()
@@ -159,11 +193,14 @@ func (e *elector) askVoters(leader, term uint64) (voters, lost, first int) {
 		})
 	}
 	wg.Wait()
-	return voters, lost, first
+	return lost, first
 }
 
 // askContact asks one voter. A witness starts no election, so its log counts as empty.
 func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64) (LeaderContact, error) {
+	if e.node.cfg.Peers == nil {
+		return LeaderContact{}, ErrNoLeader
+	}
 	if !s.Witness {
 		return e.node.cfg.Peers.LeaderContact(ctx, s.ID, leader, term)
 	}

@@ -19,7 +19,7 @@ import (
 func TestLeaderWithoutContactIsReplaced(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		const timeout = 400 * time.Millisecond // so the members lose contact less than CandidateDelay apart
+		const timeout = 400 * time.Millisecond
 		logs := new(testlog.Buffer)
 		c := newCluster(t, network, 3, func(cfg *Config) {
 			cfg.ElectionTimeout, cfg.HeartbeatTimeout = timeout, timeout
@@ -69,7 +69,8 @@ func TestLeaderWhoseProcessHasEndedIsReplaced(t *testing.T) {
 		breakStreams()
 		old.wantToLead(term)
 		old.halt()
-		breakStreams() // takes CandidateDelay, for the second member
+		breakStreams()
+		time.Sleep(CandidateDelay)
 		others[0].wantToLead(term + 1)
 	})
 }

@@ -18,6 +18,12 @@ type LeaderContact struct {
 // earlier term has been away, and has never had that contact.
 func (n *Node) LeaderContact(leader, term uint64) LeaderContact {
 	h := LeaderContact{LastTerm: n.LastTerm(), LastIndex: n.raft.LastIndex()}
+	// raft ends the current write before it takes part in an election.
+	writing := n.logs.WritingUpTo()
+	if next := (LeaderContact{LastTerm: writing.Term, LastIndex: writing.Index}); next.moreUpToDate(h) {
+		h = next
+	}
+
 	if n.raft.State() == raft.Leader || n.raft.CurrentTerm() > term {
 		return h
 	}

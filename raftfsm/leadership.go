@@ -102,7 +102,7 @@ func (n *Node) noteLeader(id uint64, isNew bool) {
 		}
 	}
 
-	n.elector.setTimeout(n.cfg.ElectionTimeout)
+	n.elector.endElection()
 	n.proposer.send()
 	wait.Signal(n.reader.leaderSeen)
 }

@@ -113,6 +113,9 @@ func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
 	n := e.node
 	isTooEarly := q.Stalled > 0 && q.Stalled <= n.pace.Patience()
 	switch {
+	case q.Kind == transport.Candidacy:
+		e.noteRival(q.Term)
+		return true
 	case !e.works(), isTooEarly:
 		return false
 	case q.Kind == transport.CanFollow:

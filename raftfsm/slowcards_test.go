@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/testbed/sim"
+	"limpet/internal/wait"
 )
 
 // setSyncTime gives the member's log a slow card, also after a restart.
@@ -101,5 +104,78 @@ func TestElectionTakesTwoSyncsOnEachMember(t *testing.T) {
 		if got := syncs.Load(); got != 3*2 {
 			t.Errorf("three members have synced their terms and votes %d times", got)
 		}
+	})
+}
+
+// withDefaultTimeouts is for tests with the sync times of real cards.
+func withDefaultTimeouts(cfg *Config) { cfg.ElectionTimeout, cfg.HeartbeatTimeout = 0, 0 }
+
+// keepWriting has clients write at p without a pause, until the result is called.
+func (p *peerMember) keepWriting() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	m := p.member
+	var wg sync.WaitGroup
+	for client := range 4 {
+		// Owner: the test; ends with stop.
+		wg.Go(func() {
+			for wait.Sleep(ctx.Done(), time.Duration(1+client)*7*time.Millisecond) {
+				_, _ = m.tryPut(ctx, "load", "v")
+			}
+		})
+	}
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// onBusySlowCards runs a test on three members whose cards differ a little, so that their logs differ, too.
+func onBusySlowCards(t *testing.T, test func(c *cluster, leader *peerMember)) {
+	for _, syncTime := range []time.Duration{30 * time.Millisecond, 200 * time.Millisecond, SlowSync} {
+		t.Run(syncTime.String(), func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				c := newCluster(t, network, 3, withDefaultTimeouts)
+				leader, follower := c.leaderAndFollower()
+				for _, p := range c.members {
+					p.setSyncTime(syncTime - syncTime/20*time.Duration(p.id))
+				}
+				defer follower.keepWriting()()
+				time.Sleep(10 * syncTime)
+				test(c, leader)
+			})
+		})
+	}
+}
+
+func TestKilledLeaderIsReplacedInOneTerm(t *testing.T) {
+	onBusySlowCards(t, func(c *cluster, old *peerMember) {
+		term := old.Term()
+		old.halt()
+		var wg sync.WaitGroup
+		for _, p := range c.connected() {
+			// Owner: the test, which waits for it.
+			wg.Go(func() { p.CampaignIfEnded(nil, old.id, simPeers{p.host}.refuses) })
+		}
+		wg.Wait()
+		c.leader().wantToLead(term + 1)
+	})
+}
+
+// TestNoSecondCandidateWhileTheFirstWrites has a vote that takes longer than the turn of the second member.
+func TestNoSecondCandidateWhileTheFirstWrites(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, withDefaultTimeouts)
+		old, _ := c.leaderAndFollower()
+		others, term := c.others(old), old.Term()
+		others[0].setSyncTime(SlowSync * 3 / 2)
+		old.halt()
+
+		others[0].Campaign(old.id)
+		time.Sleep(CandidateDelay)
+		others[1].Campaign(old.id)
+		c.leader()
+		others[0].wantToLead(term + 1)
 	})
 }

@@ -168,10 +168,15 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 	if until != nil && time.Now().Before(*until) && len(t.node.role.voters()) > 2 {
 		return nil // not granted
 	}
-	if !isWitnessAddress(at) {
-		return t.Transport.RequestPreVote(id, at, req, resp)
+
+	if isWitnessAddress(at) {
+		last := link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}
+		resp.Term, resp.Granted, err = t.requestVote(id, link.PreVote, req.Term, last)
+	} else {
+		err = t.Transport.RequestPreVote(id, at, req, resp)
 	}
-	resp.Term, resp.Granted, err = t.requestVote(id, link.PreVote, req.Term, link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm})
+	// Even a candidate grants a pre-vote for its own term.
+	resp.Granted = resp.Granted && !t.node.elector.hasRival()
 	return err
 }
 

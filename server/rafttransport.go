@@ -49,6 +49,18 @@ func (t countingTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	return err
 }
 
+// AppendEntries implements raft.Transport. raft repeats its own calls. Those of term 1 are questions of raftfsm, such
+// as the notice of a candidacy.
+func (t countingTransport) AppendEntries(
+	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+) error {
+	call := func() error { return t.NetworkTransport.AppendEntries(id, at, req, resp) }
+	if req.Term == 1 {
+		return skipClosedStreams(call)
+	}
+	return call()
+}
+
 // TimeoutNow implements raft.Transport.
 func (t countingTransport) TimeoutNow(
 	id raft.ServerID, at raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,

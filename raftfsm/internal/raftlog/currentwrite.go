@@ -8,6 +8,7 @@ import (
 // currentWrite times what raft's main goroutine is writing: entries, the term, a vote, or the removal of entries.
 type currentWrite struct {
 	began atomic.Pointer[time.Time] // nil between writes
+	end   atomic.Pointer[Position]  // see WritingUpTo
 
 	hangsAfter time.Duration
 	hangTimer  *time.Timer // nil unless OnHang was called
@@ -26,6 +27,14 @@ func (l *Log) CurrentWriteTime() time.Duration {
 		return time.Since(*began)
 	}
 	return 0
+}
+
+// WritingUpTo returns the last entry of the newest write of entries, which may still run; zero if there was none.
+func (l *Log) WritingUpTo() Position {
+	if end := l.current.end.Load(); end != nil {
+		return *end
+	}
+	return Position{}
 }
 
 // WriteHangs reports whether the current write has run for the time of OnHang, which must have been called.

@@ -268,6 +268,8 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	if l.Hooks.BeforeStoring != nil {
 		l.Hooks.BeforeStoring(logs)
 	}
+	newest := logs[len(logs)-1]
+	l.current.end.Store(&Position{newest.Index, newest.Term})
 	began := time.Now()
 	err := l.timed(func() error { return l.write(logs) })
 	d, isDamaged := errors.AsType[*Damage](err)

@@ -174,7 +174,8 @@ func (t *recordingConn) SetReadDeadline(time.Time) error  { return nil }
 func (t *recordingConn) SetWriteDeadline(time.Time) error { return nil }
 
 func FuzzDecodeQuestion(f *testing.F) {
-	f.Add(encodeQuestion(Question{CanLead, time.Second}, 7))
+	f.Add(encodeQuestion(Question{Kind: CanLead, Stalled: time.Second}, 7))
+	f.Add(encodeQuestion(Question{Kind: Candidacy, Term: 7}, 5))
 	f.Add([]byte("witness:123456789abcdef0"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		q, applied, ok := decodeQuestion(data)

@@ -16,7 +16,7 @@ import (
 //	 1      1     Kind
 //	 2      8     Stalled in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
-//	18            padding
+//	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian
 //
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
@@ -25,6 +25,7 @@ type Question struct {
 	// Stalled is for how long the leader has made no progress; 0 if the leader is to stay. An ordinary heartbeat has
 	// the time that the newest entries may take on the line.
 	Stalled time.Duration
+	Term    uint64 // of a Candidacy
 }
 
 // QuestionKind says what is asked.
@@ -36,6 +37,8 @@ const (
 	CanFollow
 	// CanLead asks whether the member could lead a quorum without the caller.
 	CanLead
+	// Candidacy says that the caller is writing its own vote, and will then ask for votes. The answer does not matter.
+	Candidacy
 )
 
 const (
@@ -56,14 +59,21 @@ func questionField(heartbeat *raft.AppendEntriesRequest) *[]byte {
 func encodeQuestion(q Question, applied uint64) []byte {
 	b := append(make([]byte, 0, questionBytes), questionVersion, byte(q.Kind))
 	b = binary.BigEndian.AppendUint64(b, uint64(q.Stalled))
-	return append(binary.BigEndian.AppendUint64(b, applied), q.padding()...)
+	b = binary.BigEndian.AppendUint64(b, applied)
+	if q.Kind == Candidacy {
+		return binary.BigEndian.AppendUint64(b, q.Term)
+	}
+	return append(b, q.padding()...)
 }
 
 func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 	if len(b) < questionBytes || b[0] != questionVersion {
 		return q, 0, false
 	}
-	q = Question{QuestionKind(b[1]), time.Duration(binary.BigEndian.Uint64(b[2:]))}
+	q = Question{Kind: QuestionKind(b[1]), Stalled: time.Duration(binary.BigEndian.Uint64(b[2:]))}
+	if q.Kind == Candidacy && len(b) >= questionBytes+8 {
+		q.Term = binary.BigEndian.Uint64(b[questionBytes:])
+	}
 	return q, binary.BigEndian.Uint64(b[10:]), true
 }
 
@@ -100,7 +110,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	case q.Kind == noQuestion:
 		t.behind.Excuse(q.Stalled)
 		return false
-	case q.Kind <= CanLead && t.cfg.Answer(raft.ServerID(req.ID), q):
+	case q.Kind <= Candidacy && t.cfg.Answer(raft.ServerID(req.ID), q):
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
 	default:
 		rpc.Respond(nil, errCannot)
