@@ -109,6 +109,21 @@ func (e *elector) hasEnded(stop <-chan struct{}, leader uint64, refuses func(uin
 	return false
 }
 
+// campaignAtStart saves raft's first timeout if all voters have started together, as after a power cut. The one with
+// the newest log is the candidate. While a voter is missing, the election is left to raft.
+func (e *elector) campaignAtStart() {
+	n := e.node
+	term := n.raft.CurrentTerm()
+	isDue := func() bool { return n.role.isVoter() && n.role.isFollower(term) && n.role.newestLeader.Load() == nil }
+	for wait.Sleep(n.ctx.Done(), pollPause) && isDue() {
+		lost, first := e.askVoters(0, term, false)
+		if lost+1 == len(n.role.voters()) && first == 0 && isDue() {
+			e.startElection()
+			return
+		}
+	}
+}
+
 // watchLeaderContact starts an election soon after the leader has stopped to answer, for example
 // because its machine has lost power or network. raft alone checks this at random times, up to two
 // heartbeat timeouts after the last heartbeat, and grants no vote before its own check.

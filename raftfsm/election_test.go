@@ -176,3 +176,27 @@ func TestSoleVoterLeadsAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// TestVotersThatStartTogetherElectAtOnce has a timeout that is longer than the test. The newest log must win.
+func TestVotersThatStartTogetherElectAtOnce(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		timeout := shortTimeout
+		c := newCluster(t, network, 3, func(cfg *Config) {
+			cfg.ElectionTimeout, cfg.HeartbeatTimeout = timeout, timeout
+		})
+		c.leaderAndFollower()
+		c.members[1].halt()
+		c.leader().put("k", "member 1 lacks this")
+		term := c.leader().Term()
+		c.members[2].halt()
+		c.members[3].halt()
+
+		timeout = time.Hour
+		for _, p := range c.members {
+			p.start()
+		}
+		time.Sleep(time.Second)
+		c.members[2].wantToLead(term + 1)
+	})
+}

@@ -234,6 +234,8 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 		n.wg.Go(n.awaitWholeLog)
 	} else if logdir.IsAmongVoters(n.role.configuration().Servers, n.cfg.MemberID, 1) {
 		n.transport.StartElection()
+	} else {
+		n.wg.Go(n.elector.campaignAtStart)
 	}
 	return nil
 }
