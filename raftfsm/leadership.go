@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/point"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/transport"
 )
 
@@ -129,6 +130,11 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	if to == 0 || n.role.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
 		return transport.ErrNoAnswer
 	}
+
+	// After its election timeout, raft takes entries again. The candidate would lack them, and lose.
+	n.elector.setTimeout(n.cfg.ElectionTimeout + pace.HandOverSyncs*min(n.logs.NewestWriteTime(), SlowSync))
+	defer n.elector.setTimeout(n.cfg.ElectionTimeout)
+
 	point.Step(n.cfg.Dir, "hand over")
 	quit, cancel := context.WithCancel(ctx)
 	defer cancel()

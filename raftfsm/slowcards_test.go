@@ -179,3 +179,11 @@ func TestNoSecondCandidateWhileTheFirstWrites(t *testing.T) {
 		others[0].wantToLead(term + 1)
 	})
 }
+
+func TestHandOverOnBusySlowCards(t *testing.T) {
+	onBusySlowCards(t, func(c *cluster, old *peerMember) {
+		next, term := c.follower(), old.Term()
+		c.handOverTo(next)
+		next.wantToLead(term + 1)
+	})
+}

@@ -34,8 +34,9 @@ import (
 const (
 	// raftTimeout limits one message of raft. A follower answers when it has the entries on disk.
 	raftTimeout = 10 * time.Second
-	// handOverTimeout limits the transfer of leadership when the member stops.
+	// handOverTimeout limits the transfer of leadership when the member stops. The time of handOverSyncs is added.
 	handOverTimeout = time.Second
+	handOverSyncs   = 8
 	// adoptionSyncs counts the syncs for a database from the leader. Each file and each renaming needs one.
 	adoptionSyncs = 6
 )
@@ -243,7 +244,9 @@ func (r *replica) handOver() {
 	if !r.node.Leading() || !slices.ContainsFunc(r.node.Servers(), isOtherVoter) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout)
+
+	syncTime := min(r.node.Status().Sync, raftfsm.SlowSync)
+	ctx, cancel := context.WithTimeout(context.Background(), handOverTimeout+handOverSyncs*syncTime)
 	defer cancel()
 	if err := r.node.HandOver(ctx, 0); err != nil {
 		r.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)

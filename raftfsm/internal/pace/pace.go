@@ -17,6 +17,9 @@ const (
 	memory = time.Minute
 	// SlowWriteLimit is how many writes in a row must take half an election timeout before the disk counts as slow.
 	SlowWriteLimit = 3
+	// HandOverSyncs is how many syncs follow each other until a new leader serves: the last entries, the votes of the
+	// candidate and of a voter, and the first entries.
+	HandOverSyncs = 8
 )
 
 // Meter times the writes of the log and the applying of entries. It may be used concurrently.
