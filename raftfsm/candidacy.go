@@ -66,10 +66,11 @@ func (e *elector) noteRival(term uint64) {
 	}
 }
 
-// hasRival reports whether the election of another member is under way.
+// hasRival reports whether the election of another member is under way. If this member's disk pauses, so may that of
+// the candidate.
 func (e *elector) hasRival() bool {
 	since := e.rival.Load()
-	return since != nil && time.Since(*since) < 2*e.node.cfg.ElectionTimeout
+	return since != nil && time.Since(*since) < max(2*e.node.cfg.ElectionTimeout, e.node.pace.Patience())
 }
 
 // endElection is called when there is a leader.

@@ -232,7 +232,7 @@ func (e *elector) leadWithFastDisk() {
 			continue
 		}
 		ours := n.logs.NewestWriteTime()
-		to, theirs := n.transport.FastestWriter(n.role.otherVoters())
+		to, theirs := n.transport.SteadiestWriter(n.role.otherVoters())
 		if to == "" || theirs > ours/2 {
 			continue // no other disk is much faster
 		}

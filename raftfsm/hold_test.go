@@ -211,6 +211,23 @@ func TestNothingIsHeldWhileTheDiskIsSlow(t *testing.T) {
 	})
 }
 
+func TestPastPauseOfFollowersDoesNotEndTheHold(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newHoldingCluster(t, network, 1, func(*Config) {})
+		leader := c.leader()
+		leader.putLease("k", 15)
+		for _, p := range c.others(leader) {
+			p.host.StallDisk(SlowSync + atOnce)
+		}
+		leader.put("a", "slow")
+		leader.put("a", "fast")
+		time.Sleep(time.Second)
+
+		leader.beginRenewal("k").wantAfter("after a fast write", kubelease.MaxHold)
+	})
+}
+
 // TestHoldLeavesTimeForTheSync gives slow syncs to the leader or to one follower, and renews through that member.
 func TestHoldLeavesTimeForTheSync(t *testing.T) {
 	t.Parallel()

@@ -14,6 +14,7 @@ import (
 
 	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 )
 
 // setSyncTime gives the member's log a slow card, also after a restart.
@@ -185,5 +186,27 @@ func TestHandOverOnBusySlowCards(t *testing.T) {
 		next, term := c.follower(), old.Term()
 		c.handOverTo(next)
 		next.wantToLead(term + 1)
+	})
+}
+
+// TestLeaderStaysWhileAllCardsTakeAnImage has cards that pause for seconds, and are fast in between.
+func TestLeaderStaysWhileAllCardsTakeAnImage(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, withDefaultTimeouts)
+		leader, _ := c.leaderAndFollower()
+		term := leader.Term()
+		for _, p := range append(c.others(leader), leader) {
+			p.setSyncTime(5 * time.Millisecond)
+			for range pace.SlowWriteLimit {
+				p.host.PauseCard(3 * time.Second)
+				leader.put("k", "v")
+				time.Sleep(4 * time.Second)
+			}
+		}
+		leader.wantToLead(term)
+
+		leader.host.PauseCard(time.Hour)
+		leader.put("k", "a long stall is still a reason to hand over")
 	})
 }

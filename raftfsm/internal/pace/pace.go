@@ -9,8 +9,13 @@ import (
 const (
 	// PauseTime is how long a write, or the applying of a batch, must take to count as a pause.
 	PauseTime = 250 * time.Millisecond
+	// longPause is the longest write of a sound card that has nothing else to do.
+	longPause = 500 * time.Millisecond
 	// UnsteadyPatience is the Patience of a member whose log has paused. A hand-over then ends within two seconds.
 	UnsteadyPatience = 1500 * time.Millisecond
+	// BusyPatience is that of a member whose log has just had a long pause, or has had two, as during an image pull.
+	// Each sync of an election may meet the next pause. k3s gives up its Leases after twice this time.
+	BusyPatience = 5 * time.Second
 	// maxApplyPatience bounds the Patience that follows from a pause of applying.
 	maxApplyPatience = 10 * time.Second
 	// memory is how long a pause counts.
@@ -30,6 +35,7 @@ type Meter struct {
 	newestWrite   time.Duration
 	slowWrites    int // in a row
 	logPausedAt   time.Time
+	longPausesAt  [2]time.Time  // the ends of the last two writes above longPause, the newest first
 	applyingSince time.Time     // zero between batches
 	applyPause    time.Duration // the longest one that still counts
 	applyPausedAt time.Time
@@ -42,6 +48,9 @@ func (m *Meter) NoteWrite(took time.Duration) (isSlow bool) {
 	m.newestWrite = took
 	if took >= PauseTime {
 		m.logPausedAt = time.Now()
+	}
+	if took > longPause {
+		m.longPausesAt = [2]time.Time{time.Now(), m.longPausesAt[0]}
 	}
 	if took < m.Election/2 {
 		m.slowWrites = 0
@@ -91,9 +100,10 @@ func (m *Meter) Patience() time.Duration {
 	if time.Since(m.logPausedAt) < memory {
 		patience = UnsteadyPatience
 	}
-	if m.newestWrite >= m.Election/4 { // an election takes several syncs, and may not end with this disk
-		patience = max(patience, 4*m.Election)
+	if time.Since(m.longPausesAt[0]) < 2*BusyPatience || time.Since(m.longPausesAt[1]) < memory {
+		patience = BusyPatience
 	}
+	patience = max(patience, min(HandOverSyncs*m.newestWrite, BusyPatience))
 	if m.slowWrites >= SlowWriteLimit {
 		patience = max(patience, 2*m.newestWrite)
 	}

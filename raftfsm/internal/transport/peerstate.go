@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 )
 
 // maxHoldTime is how long the log is kept for a member that has adopted a database, and then takes no entries.
@@ -42,6 +43,7 @@ type Peer struct {
 	confirmedAt  time.Time     // when the newest call was sent that it answered as a follower of this leader
 	answersSince time.Time     // start of the time without failed calls; zero if the last call failed
 	writeTime    time.Duration // duration of the last call with entries, including the round trip
+	writePeak    pace.Peak     // of writeTime
 	// Time of the first failed call since its last answer; zero if the last call was answered.
 	silentSince time.Time
 	// Since when its disk has refused all entries, and until when it gets none; zero if it has stored the last ones.
@@ -290,6 +292,7 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writeTime = took
+	p.writePeak.Note(took)
 }
 
 // holdLog keeps the log above index until the member has caught up, or makes no progress.

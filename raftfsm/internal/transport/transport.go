@@ -333,10 +333,21 @@ func (t *Transport) NeededAbove() (index uint64, ok bool) {
 // FastestWriter returns the member that wrote its newest entries in the least time, and that time.
 // id is empty if none answers.
 func (t *Transport) FastestWriter(ids []raft.ServerID) (id raft.ServerID, took time.Duration) {
+	return t.fastestBy(ids, func(p *Peer) time.Duration { return p.writeTime })
+}
+
+// SteadiestWriter is FastestWriter by the longest recent write. A busy card is fast between its pauses.
+func (t *Transport) SteadiestWriter(ids []raft.ServerID) (id raft.ServerID, took time.Duration) {
+	return t.fastestBy(ids, func(p *Peer) time.Duration { return p.writePeak.Longest() })
+}
+
+func (t *Transport) fastestBy(
+	ids []raft.ServerID, timeLocked func(*Peer) time.Duration,
+) (id raft.ServerID, took time.Duration) {
 	for _, i := range ids {
 		p := t.Peer(i)
 		p.mu.Lock()
-		ok, d := p.silentSince.IsZero() && p.writeTime > 0, p.writeTime
+		ok, d := p.silentSince.IsZero() && p.writeTime > 0, timeLocked(p)
 		p.mu.Unlock()
 		if ok && (id == "" || d < took) {
 			id, took = i, d
