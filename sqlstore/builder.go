@@ -18,9 +18,9 @@ const buildingSuffix = ".building"
 // into the cache are written to the file at once, so the memory does not grow with the number of
 // rows.
 var builderPragmas = []string{
+	"journal_mode = OFF",        // first, since the next one writes the file
 	"auto_vacuum = INCREMENTAL", // must be set before the first table is created
-	"journal_mode = OFF",
-	"synchronous = NORMAL", // without a journal, only the commit syncs
+	"synchronous = NORMAL",      // without a journal, only the commit syncs
 	"cache_size = -512",
 	"temp_store = MEMORY",
 }

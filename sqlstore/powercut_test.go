@@ -121,3 +121,11 @@ func TestPowerCutAfterRestart(t *testing.T) {
 		disk.WantSynced()
 	}
 }
+
+func TestPowerCutAfterFirstOpen(t *testing.T) {
+	dir := sim.TempDir(t)
+	disk := pointtest.Watch(t, dir)
+	disk.WantSyncedBefore("rename", "db"+buildingSuffix)
+	newStore(t, Config{Path: dir + "/db"})
+	disk.WantSynced()
+}

@@ -175,7 +175,7 @@ func initSchema(c *conn, path string) error {
 		}
 		return c.setPragmas(writerPragmas)
 	}
-	// Until its first checkpoint, a database has only a header. So this may be one whose WAL is lost.
+	// A database that is created here has only a header until its first checkpoint. This may be one whose WAL is lost.
 	if err := checkFirstPage(c); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}

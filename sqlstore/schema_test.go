@@ -100,10 +100,12 @@ func TestRefusedFiles(t *testing.T) {
 }
 
 // TestChangedHeaderIsDamage changes each byte of the header. The store must work, or report damage, which a member
-// repairs. Before the first checkpoint, only the WAL has the tables; here it is lost, too.
+// repairs. If the file was created in place, only the WAL has the tables at first; here it is lost, too.
 func TestChangedHeaderIsDamage(t *testing.T) {
 	const headerBytes = 100
-	s := newStore(t, Config{})
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
+	noErrors(t, os.WriteFile(path, nil, 0o600))
+	s := newStore(t, Config{Path: path})
 	for _, state := range []struct {
 		name  string
 		reach func()
@@ -176,7 +178,7 @@ func TestOpenWritesNothing(t *testing.T) {
 		if closeErr := s.Close(); err != nil || closeErr != nil {
 			t.Fatal(err, closeErr)
 		}
-		if wrote := info.Size() > 0; wrote != (what == "a new file") {
+		if info.Size() > 0 {
 			t.Errorf("opening %s left a WAL of %d bytes", what, info.Size())
 		}
 	}

@@ -133,6 +133,9 @@ func Open(cfg Config) (*Store, error) {
 	if err := removeUnreadableWALIndex(cfg.Path); err != nil {
 		return nil, err
 	}
+	if err := createIfMissing(cfg.Path); err != nil {
+		return nil, fmt.Errorf("unable to open %s: %w", cfg.Path, err)
+	}
 	// SQLite gives its other files the mode of this one.
 	if f, err := point.OpenFile(cfg.Path, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
 		return nil, fmt.Errorf("unable to open %s: %w", cfg.Path, err)
