@@ -55,7 +55,7 @@ func LogIndex(dir string) (uint64, error) {
 // LogIndexAndSole is LogIndex. It also returns the ID of the only server in the newest configuration, or else 0. In the
 // log of a member that has not caught up, that may be another member.
 func LogIndexAndSole(dir string) (last, sole uint64, err error) {
-	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64})
+	s, err := raftlog.Examine(context.Background(), dir, raftlog.Scope{From: math.MaxUint64, FromCache: true})
 	if err != nil {
 		return 0, 0, err
 	}

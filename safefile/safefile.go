@@ -120,6 +120,7 @@ func DropPageCache(path string) {
 		return
 	}
 	defer func() { _ = f.Close() }()
+	_ = point.At(path, "sync")
 	_ = platform.SyncData(f) // unwritten pages would stay in the cache
 	platform.DropCache(f, 0, 0)
 }

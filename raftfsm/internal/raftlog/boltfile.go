@@ -196,16 +196,18 @@ func (l boltLayout) change(transaction uint64, content buckets) boltChange {
 	return boltChange{next, pages, head}
 }
 
-// newBolt returns a whole file. transaction must not be 0.
-func newBolt(transaction uint64, content buckets) ([]byte, boltLayout) {
-	c := boltLayout{pageSize: blockBytes}.change(transaction, content)
-	data := make([]byte, max(c.layout.to, boltNewPages)*blockBytes)
-	copy(data[c.pagesOffset():], c.pages)
-	copy(data[c.headOffset():], c.head)
-	older := c
-	older.layout.transaction--
-	copy(data[older.headOffset():], older.layout.encodeHead())
-	return data, c.layout
+// newBolt returns a whole file, in which a transaction and the one before it have the same content. So the next change
+// can be a quick one. transaction must not be 0.
+func newBolt(transaction uint64, content buckets) (data []byte, previous, current boltLayout) {
+	older := boltLayout{pageSize: blockBytes}.change(transaction-1, content)
+	newer := older.layout.change(transaction, content)
+
+	data = make([]byte, max(newer.layout.to, boltNewPages)*blockBytes)
+	for _, c := range []boltChange{older, newer} {
+		copy(data[c.pagesOffset():], c.pages)
+		copy(data[c.headOffset():], c.head)
+	}
+	return data, older.layout, newer.layout
 }
 
 // encodeHead returns the head for a layout that change has made: the free list, and then the root.

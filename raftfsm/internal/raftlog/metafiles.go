@@ -87,7 +87,6 @@ type metaFile struct {
 // readMetaFile returns an error only if the file cannot be read for another reason than damage.
 func readMetaFile(path string) (*metaFile, error) {
 	f := &metaFile{path: path}
-	safefile.DropPageCache(path) // after a failed sync, the cache may have what the disk has not
 	data, err := os.ReadFile(path)
 	switch {
 	case err == nil:
@@ -302,8 +301,9 @@ func (f *metaFile) quickStep(transaction uint64, content buckets) func() error {
 // atomicSteps returns writes after each of which the file has its old or its new content.
 func (f *metaFile) atomicSteps(transaction uint64, content buckets) []func() error {
 	if f.problem != nil {
-		data, layout := newBolt(transaction, content)
-		f.layout, f.previous, f.problem = layout, boltLayout{}, nil
+		var data []byte
+		data, f.previous, f.layout = newBolt(transaction, content)
+		f.problem = nil
 		return []func() error{func() error { return safefile.Write(f.path, data) }}
 	}
 

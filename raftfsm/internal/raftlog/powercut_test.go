@@ -29,6 +29,7 @@ func TestPowerCutKeepsTermAndVote(t *testing.T) {
 	dir := sim.TempDir(t)
 	disk := pointtest.Watch(t, dir, spareName)
 	l := openSmall(t, dir)
+	l.meta.files.main.previous = boltLayout{}    // as after a start
 	disk.WantSyncedBefore("write", "wal-meta.*") // the pages before their head, and one file before the other
 	check(t, l.SetUint64([]byte("CurrentTerm"), 7))
 	disk.WantSynced()
@@ -70,8 +71,7 @@ func TestPowerCutAroundZeros(t *testing.T) {
 	dir := sim.TempDir(t)
 	fill(t, dir+"/spare", 0)
 	disk := pointtest.Watch(t, dir)
-	disk.WantSyncedBefore("write", "spare")
-	check(t, writeZeros(dir+"/spare", zeroSyncBytes+1, zeroSyncBytes, nil))
+	check(t, writeZeros(dir+"/spare", zeroSendBytes+1, zeroSendBytes, nil))
 	disk.WantSynced()
 }
 

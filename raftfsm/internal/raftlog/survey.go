@@ -16,7 +16,9 @@ import (
 // Scope says what Examine reads.
 type Scope struct {
 	From       uint64 // segments that end before this index are skipped, except the one with the last entry
-	FromDevice bool   // no segment is read from the page cache; the last one never is
+	FromDevice bool   // no segment is read from the page cache; the last one is only with FromCache
+	// FromCache saves three syncs. The result may then have a write that the disk lacks, so the log must not be opened.
+	FromCache bool
 }
 
 // Survey is the state of the files of a log.
@@ -52,6 +54,10 @@ func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !scope.FromCache { // after a failed sync, the cache may have what the disk has not
+		safefile.DropPageCache(filepath.Join(dir, copyName))
+		safefile.DropPageCache(filepath.Join(dir, metaName))
+	}
 	files, err := readMetaFiles(dir)
 	if err != nil {
 		return nil, err
@@ -73,7 +79,7 @@ func Examine(ctx context.Context, dir string, scope Scope) (*Survey, error) {
 			s.Skipped = append(s.Skipped, info.MinIndex)
 			continue
 		}
-		if err := errors.Join(ctx.Err(), s.examineSegment(info, isTail, scope.FromDevice)); err != nil {
+		if err := errors.Join(ctx.Err(), s.examineSegment(info, isTail, scope)); err != nil {
 			return nil, err
 		}
 	}
@@ -120,9 +126,10 @@ func (s *Survey) pathOf(info segmentInfo) string {
 }
 
 // examineSegment must be called for the newest segment first.
-func (s *Survey) examineSegment(info segmentInfo, isTail, fromDevice bool) (err error) {
+func (s *Survey) examineSegment(info segmentInfo, isTail bool, scope Scope) (err error) {
 	path := s.pathOf(info)
-	if fromDevice || isTail {
+	mayDiffer := isTail && !scope.FromCache
+	if scope.FromDevice || mayDiffer {
 		safefile.DropPageCache(path)
 	}
 	var scan *segmentScan

@@ -30,9 +30,9 @@ const (
 	// would cost more then.
 	busyZeroWriteBytes = 64 << 10
 	busyRecordBytes    = 8 << 10
-	// zeroSyncBytes is how much of it is synced at a time, so that a slow card is never busy for
-	// long.
-	zeroSyncBytes = 256 << 10
+	// zeroSendBytes is how much of it is sent to the disk at a time, so that a slow card is never busy for
+	// long. Only the whole file is synced.
+	zeroSendBytes = 256 << 10
 	// A spare segment that is not due yet gets zeroStepBytes after each zeroPause. That is a quarter of a card's speed.
 	zeroStepBytes = 64 << 10
 	zeroPause     = 25 * time.Millisecond
@@ -271,8 +271,8 @@ func writeZeros(path string, size int64, piece int, pause func(f *os.File, writt
 		if pause != nil && done%zeroStepBytes == 0 {
 			pause(f, done)
 		}
-		if done%zeroSyncBytes == 0 {
-			if err := platform.SyncData(f); err != nil {
+		if done%zeroSendBytes == 0 {
+			if err := platform.WriteBack(f, done-zeroSendBytes, zeroSendBytes); err != nil {
 				return err
 			}
 		}

@@ -166,7 +166,8 @@ func TestCreateOfAnotherSize(t *testing.T) {
 
 // TestZerosOnly checks that writeZeros leaves nothing of the old content.
 func TestZerosOnly(t *testing.T) {
-	for _, size := range []int{0, 1, zeroWriteBytes - 1, zeroWriteBytes, zeroSyncBytes, zeroSyncBytes + zeroWriteBytes + 1} {
+	sizes := []int{0, 1, zeroWriteBytes - 1, zeroWriteBytes, zeroSendBytes, zeroSendBytes + zeroWriteBytes + 1}
+	for _, size := range sizes {
 		file := filepath.Join(sim.TempDir(t), "spare")
 		// First, the file does not exist; then it has other content.
 		for _, piece := range []int{zeroWriteBytes, busyZeroWriteBytes} {

@@ -18,7 +18,11 @@ func (l *Log) ConfigureWrites(noSync bool, observe Observer) {
 func (f *walFile) observeWrite() {
 	w, from, to := f.fs, f.from, f.to
 	if w.observe.ZerosUsed != nil && f.zeros > 0 {
-		w.observe.ZerosUsed(to-from, to/zeroSyncBytes-from/zeroSyncBytes)
+		syncs := int64(0)
+		if from == 0 { // the zeros of a segment are synced once
+			syncs = 1
+		}
+		w.observe.ZerosUsed(to-from, syncs)
 	}
 	switch {
 	case w.observe.LogWritten == nil:

@@ -9,8 +9,8 @@ func TestLogWritesCountWholeBlocks(t *testing.T) {
 		log, zeros [2]int64 // bytes and syncs
 	}{
 		{32, 132, false, [2]int64{4096, 1}, [2]int64{100, 0}},
-		{0, 4096, false, [2]int64{4096, 1}, [2]int64{4096, 0}},
-		{zeroSyncBytes - 1, zeroSyncBytes + 1, false, [2]int64{8192, 1}, [2]int64{2, 1}},
+		{0, 4096, false, [2]int64{4096, 1}, [2]int64{4096, 1}},
+		{blockBytes - 1, blockBytes + 1, false, [2]int64{8192, 1}, [2]int64{2, 0}},
 		{32, 132, true, [2]int64{100, 0}, [2]int64{100, 0}},
 	} {
 		var log, zeros [2]int64
