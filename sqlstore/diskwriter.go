@@ -97,8 +97,8 @@ func newDiskWriter(s *Store, w writeConn) (*diskWriter, error) {
 		backlog:     backlog{stepped: make(chan struct{}, 1)},
 	}
 	d.useConn(w)
-	rewriteErr := rewriteWAL(s.cfg.Path)
-	if errors.Is(rewriteErr, ErrUnreadable) { // SQLite may not need that block, but nothing could ever be written
+	rewriteErr := rewriteCachedWAL(s.cfg.Path) // Open has called distrustCaches
+	if errors.Is(rewriteErr, ErrUnreadable) {  // SQLite may not need that block, but nothing could ever be written
 		return nil, rewriteErr
 	}
 	if err := s.load(w.conn, d.at); err != nil {

@@ -43,6 +43,11 @@ func distrustCaches(path string) {
 // Nothing else may write to the database meanwhile. If the WAL cannot be read, the error is a Damage.
 func rewriteWAL(path string) error {
 	dropPageCache(path)
+	return rewriteCachedWAL(path)
+}
+
+// rewriteCachedWAL is rewriteWAL for a caller that has dropped the page cache, which takes two syncs.
+func rewriteCachedWAL(path string) error {
 	f, err := point.OpenFile(path+"-wal", os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return syncFolder(path)
@@ -55,7 +60,7 @@ func rewriteWAL(path string) error {
 		err = &Damage{Err: err}
 	}
 	if err == nil {
-		err = syncWAL(f)
+		err = errors.Join(point.At(f.Name(), "sync"), syncWAL(f))
 	}
 	return errors.Join(err, f.Close(), syncFolder(path))
 }
