@@ -271,7 +271,11 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	newest := logs[len(logs)-1]
 	l.current.end.Store(&Position{newest.Index, newest.Term})
 	began := time.Now()
-	err := l.timed(func() error { return l.write(logs) })
+	var noting time.Duration
+	err := l.timed(func() (err error) {
+		noting, err = l.write(logs)
+		return err
+	})
 	d, isDamaged := errors.AsType[*Damage](err)
 	l.writeFailed.Store(err != nil && !isDamaged) // the next start replaces a damaged segment, and needs its end
 	if err != nil {
@@ -282,7 +286,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	l.recent.add(logs)
-	took := time.Since(began)
+	took := time.Since(began) - noting
 	l.writeTimes[l.writeCount.Add(1)%writeTimesKept].Store(int64(took))
 	bytes := 0
 	for _, e := range logs {
@@ -300,12 +304,16 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// write appends entries to the log, and syncs them.
-func (l *Log) write(logs []*raft.Log) error {
+// write appends entries to the log, and syncs them. noting is the time for the further syncs of a configuration, which
+// must not make the disk seem slower than it is.
+func (l *Log) write(logs []*raft.Log) (noting time.Duration, _ error) {
+	began := time.Now()
 	if err := l.noteConfigurationIn(logs); err != nil {
-		return err
+		return 0, err
 	}
-	return l.appender.append(logs, l.Hooks.MayCompress != nil && l.Hooks.MayCompress())
+	noting = time.Since(began)
+
+	return noting, l.appender.append(logs, l.Hooks.MayCompress != nil && l.Hooks.MayCompress())
 }
 
 // StoreLog implements raft.LogStore.
