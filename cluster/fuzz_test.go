@@ -73,7 +73,8 @@ func FuzzQuestions(f *testing.F) {
 		var kept Identity
 		l := New(Config{
 			Identity: before, SaveIdentity: func(id Identity) error { kept = id; return nil }, Name: "a", Expect: 3,
-			Roster: OpenRoster(filepath.Join(t.TempDir(), "peers.json")), OnBroken: func(err error) { t.Errorf("broken: %v", err) },
+			Roster:   openPatientRoster(filepath.Join(t.TempDir(), "peers.json")),
+			OnBroken: func(err error) { t.Errorf("broken: %v", err) },
 		})
 		serve := []func(context.Context, *wrapperspb.BytesValue) error{
 			errorOnly(l.formation.serveForm), errorOnly(l.joinServer.serveJoin), errorOnly(l.server.servePropose), errorOnly(l.server.serveHear),

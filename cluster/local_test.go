@@ -184,7 +184,8 @@ func testRosterHasOnlyMembers(t *simT) {
 // TestIdentifyIsAnsweredAtOnce checks that a connection with the purpose Identify is answered without a call
 // to another member. After a power cut all members make such connections to each other.
 func TestIdentifyIsAnsweredAtOnce(t *testing.T) {
-	l := New(Config{Identity: Identity{Member: 1, Cluster: 7}, Roster: OpenRoster(filepath.Join(t.TempDir(), "peers.json"))})
+	roster := openPatientRoster(filepath.Join(t.TempDir(), "peers.json"))
+	l := New(Config{Identity: Identity{Member: 1, Cluster: 7}, Roster: roster})
 	l.self.cfg.Roster.add(hello(9, 1, "a:1"))
 	// Admit would hang here if it called another member, since it would wait for SetPort.
 	if r := l.Admit(peer.Hello{ID: 9, Instance: 2, Cluster: 7, Address: "b:1", Purpose: peer.Identify}); r != nil {
@@ -198,7 +199,8 @@ func TestAdmitBeforeSetPort(t *testing.T) { simulate(t, testAdmitBeforeSetPort) 
 func testAdmitBeforeSetPort(t *simT) {
 	b := newBoard(t, "m1", 0xa1, nil)
 	b.open()
-	l := New(Config{Identity: Identity{Member: 1, Cluster: 7}, Roster: OpenRoster(filepath.Join(t.TempDir(), "peers.json"))})
+	roster := openPatientRoster(filepath.Join(t.TempDir(), "peers.json"))
+	l := New(Config{Identity: Identity{Member: 1, Cluster: 7}, Roster: roster})
 	l.self.cfg.Roster.add(hello(9, 1, b.addr))
 	done := make(chan *peer.Refusal, 1)
 	go func() {

@@ -55,6 +55,7 @@ type reconciler struct {
 // run reconciles every stepInterval, and whenever the member is woken, until ctx ends.
 func (r *reconciler) run(ctx context.Context) {
 	n := r.self.node.Load()
+	defer r.self.cfg.Roster.saving.Wait()
 	lastDiscovery := time.Now()
 	r.leaderLastSeen = time.Now()
 	r.self.cfg.Roster.preferNetworkOf(r.self.cfg.Join...)
@@ -135,15 +136,23 @@ func (r *reconciler) applyMembership(ctx context.Context, n *raftfsm.Node) {
 		r.removedCount = len(ms.Removed)
 	}
 	if ms.Cluster != 0 && r.self.Identity().Forming {
-		r.finishForming(ms.Cluster)
+		r.finishForming(ms.Cluster, ms.Self != nil && r.pendingReport(n) == nil)
 	}
 }
 
 // finishForming writes the cluster's ID into this member's identity. The ID in the log counts: the
-// identity may have that of another coordinator.
-func (r *reconciler) finishForming(id uint64) {
+// identity may have that of another coordinator. isReported means that the cluster's record of this
+// member is up to date.
+func (r *reconciler) finishForming(id uint64, isReported bool) {
 	reason := ""
-	if err := r.self.changeIdentity(func(identity *Identity) error { identity.Cluster, identity.Forming = id, false; return nil }); err != nil {
+	err := r.self.changeIdentity(func(identity *Identity) error {
+		identity.Cluster, identity.Forming = id, false
+		if isReported { // saveAdvertisedURLs would write the files once more
+			identity.AdvertisedURLs = r.self.advertisedURLs()
+		}
+		return nil
+	})
+	if err != nil {
 		reason = err.Error()
 	}
 	if reason != "" && reason != r.identityError {
@@ -189,7 +198,8 @@ func (r *reconciler) reportSelf(ctx context.Context, n *raftfsm.Node) {
 // saveAdvertisedURLs writes down the configured peer URLs once the cluster's record of this member
 // is up to date.
 func (r *reconciler) saveAdvertisedURLs(n *raftfsm.Node) {
-	if n.Membership().Self == nil || r.self.Identity().AdvertisedURLs == r.self.advertisedURLs() {
+	stored := r.self.Identity()
+	if n.Membership().Self == nil || stored.Forming || stored.AdvertisedURLs == r.self.advertisedURLs() {
 		return
 	}
 	err := r.self.changeIdentity(func(id *Identity) error { id.AdvertisedURLs = r.self.advertisedURLs(); return nil })

@@ -18,13 +18,13 @@ func TestUnwrittenIdentityIsLoggedOnce(t *testing.T) {
 		id:  Identity{Member: 1, Forming: true}, log: slog.New(slog.NewTextHandler(&out, nil)),
 	}}
 	for _, reason = range []error{syscall.EROFS, syscall.EROFS, syscall.EROFS, syscall.ENOSPC, syscall.ENOSPC} {
-		r.finishForming(7)
+		r.finishForming(7, false)
 	}
 	if lines := strings.Count(out.String(), "\n"); lines != 2 {
 		t.Errorf("got %d lines, want one for each reason:\n%s", lines, &out)
 	}
 	reason = nil
-	r.finishForming(7)
+	r.finishForming(7, false)
 	if id := r.self.Identity(); id.Forming || id.Cluster != 7 {
 		t.Errorf("when writing works again: got %+v, want a member of cluster 7", id)
 	}

@@ -7,12 +7,17 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"limpet/internal/damage"
 	"limpet/internal/localnet"
 	"limpet/internal/wait"
 	"limpet/peer"
 )
+
+// rosterPatience is how long a member waits for a write of its roster. Each greeting of a new process changes the
+// roster, and the calls before an election have only a quarter of its timeout.
+const rosterPatience = 50 * time.Millisecond
 
 // Roster remembers where members were last seen, also after a restart: after a power cut, gossip
 // needs addresses to begin with. An address may be out of date. That does no harm, since whoever
@@ -64,6 +69,7 @@ func OpenRoster(file string) *Roster {
 	r := &Roster{file: file, instance: rand.Uint64(), peers: make(map[uint64]knownPeer)}
 	r.keyMemory, r.routes = make(map[uint64]int64), make(map[uint64]*routes)
 	r.confirmed = make(map[uint64]confirmed)
+	r.saving.Patience = rosterPatience
 	var f rosterFile
 	if damage.ReadSealed(file, &f) != nil {
 		return r

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"limpet/peer"
 )
@@ -19,7 +20,7 @@ func hello(id, instance uint64, address string) peer.Hello {
 // another instance.
 func TestRosterIsReadAgain(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
-	r := OpenRoster(file)
+	r := openPatientRoster(file)
 	r.add(hello(1, 10, "a:1"))
 	r.add(hello(2, 20, "b:1"))
 	r.add(hello(1, 11, "a:2")) // at another address
@@ -30,7 +31,7 @@ func TestRosterIsReadAgain(t *testing.T) {
 	r.setGossip([]string{"y:1", "x:1"})
 	r.setGossip(nil)
 
-	again := OpenRoster(file)
+	again := openPatientRoster(file)
 	if again.Instance() == r.Instance() {
 		t.Error("two processes have the same instance")
 	}
@@ -55,16 +56,16 @@ func TestRosterFileDamaged(t *testing.T) {
 		if err := os.WriteFile(file, []byte(data), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r := OpenRoster(file)
+		r := openPatientRoster(file)
 		if len(r.Addresses(0)) != 0 {
 			t.Errorf("%s: got addresses %v, want none", name, r.Addresses(0))
 		}
 		r.add(hello(1, 10, "a:1"))
-		if got := OpenRoster(file).lookup(1).Address; got != "a:1" {
+		if got := openPatientRoster(file).lookup(1).Address; got != "a:1" {
 			t.Errorf("%s: after writing it again got %q, want a:1", name, got)
 		}
 	}
-	nowhere := OpenRoster(filepath.Join(t.TempDir(), "no", "such", "folder"))
+	nowhere := openPatientRoster(filepath.Join(t.TempDir(), "no", "such", "folder"))
 	nowhere.add(hello(1, 10, "a:1"))
 	if nowhere.lookup(1).Address != "a:1" {
 		t.Error("the roster has lost a member because its file cannot be written")
@@ -74,7 +75,7 @@ func TestRosterFileDamaged(t *testing.T) {
 // TestRosterOtherProcess checks that the roster notices another process with the ID of a known member, which
 // may be a copy.
 func TestRosterOtherProcess(t *testing.T) {
-	r := OpenRoster(filepath.Join(t.TempDir(), "peers.json"))
+	r := openPatientRoster(filepath.Join(t.TempDir(), "peers.json"))
 	r.add(hello(1, 10, "a:1"))
 	for _, c := range []struct {
 		h       peer.Hello
@@ -96,7 +97,7 @@ func TestRosterOtherProcess(t *testing.T) {
 // content in the end.
 func TestRosterConcurrently(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
-	r := OpenRoster(file)
+	r := openPatientRoster(file)
 	var wg sync.WaitGroup
 	for id := range uint64(8) {
 		wg.Go(func() {
@@ -108,7 +109,15 @@ func TestRosterConcurrently(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if got := OpenRoster(file); fmt.Sprint(got.peers) != fmt.Sprint(r.peers) || !slices.Equal(got.gossip, r.gossip) {
+	got := OpenRoster(file)
+	if fmt.Sprint(got.peers) != fmt.Sprint(r.peers) || !slices.Equal(got.gossip, r.gossip) {
 		t.Errorf("the file has %v %v, want %v %v", got.peers, got.gossip, r.peers, r.gossip)
 	}
+}
+
+// openPatientRoster returns a roster for tests in real time, which waits for each write however busy the disk is.
+func openPatientRoster(file string) *Roster {
+	r := OpenRoster(file)
+	r.saving.Patience = time.Hour
+	return r
 }
