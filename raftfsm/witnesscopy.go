@@ -228,7 +228,8 @@ func (t *witnessTerm) configuration() (raft.Configuration, error) {
 
 // wins asks all voters of conf at once, and reports whether a quorum is for the witness.
 func (t *witnessTerm) wins(conf raft.Configuration, ask func(raft.ServerID) bool) bool {
-	return enoughAgree(t.node.ctx, t.node.cfg.ElectionTimeout, quorumOf(conf), conf.Servers, func(s raft.Server) bool {
+	limit := t.node.cfg.ElectionTimeout + 2*SlowSync // a vote takes two syncs
+	return enoughAgree(t.node.ctx, limit, quorumOf(conf), conf.Servers, func(s raft.Server) bool {
 		return s.Suffrage == raft.Voter && (s.ID == t.id || !isWitnessAddress(s.Address) && ask(s.ID))
 	})
 }

@@ -307,6 +307,7 @@ func (v *voter) followLocked(from *caller, req link.Request) (bool, error) {
 		}
 	}
 	v.leader, v.copier = contact{from.ID, time.Now()}, contact{}
+	defer func() { v.leader.at = time.Now() }() // the leader can send nothing while the witness writes
 	clear(v.candidates)
 	if req.Op == link.Piece {
 		return v.addPieceLocked(from, req)

@@ -21,6 +21,9 @@ var ErrClosed = errors.New("no connection with the witness")
 // 200 ms and 2.5 Mbit/s.
 const maxPiecesInFlight = 4
 
+// maxDiskTime bounds what Silence excuses. The first batch of a term takes six syncs, of up to 500 ms on a card.
+const maxDiskTime = 3 * time.Second
+
 // Client is a board's end of a link. All methods may be called concurrently.
 type Client struct {
 	Witness Hello
@@ -33,7 +36,8 @@ type Client struct {
 	mu       sync.Mutex // guards the fields below
 	pending  []call     // without a response, the oldest first
 	lastSent time.Time
-	newest   Response // with Data only if it has Failed
+	slowest  time.Duration // the longest time that a response has taken, up to maxDiskTime
+	newest   Response      // with Data only if it has Failed
 }
 
 type call struct {
@@ -84,6 +88,7 @@ func (c *Client) deliver(data []byte) (err error) {
 	if c.newest = resp; !resp.Is(Failed) {
 		c.newest.Data = nil
 	}
+	c.slowest = min(max(c.slowest, time.Since(c.pending[0].sent)), maxDiskTime)
 	c.pending[0].response <- resp
 	c.pending = c.pending[1:]
 	return nil
@@ -104,14 +109,17 @@ func (c *Client) pingWhenIdle() {
 	}
 }
 
-// Silence returns for how long a request has waited without any byte from the witness; 0 if none waits.
+// Silence returns for how long a request has waited without any byte from the witness; 0 if none waits. A witness
+// answers nothing while it writes. So the time that its slowest response has taken does not count.
 func (c *Client) Silence() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.pending) == 0 {
 		return 0
 	}
-	return min(time.Since(c.pending[0].sent), time.Since(c.stream.opened)-time.Duration(c.stream.lastRead.Load()))
+
+	sinceRead := time.Since(c.stream.opened) - time.Duration(c.stream.lastRead.Load())
+	return max(min(time.Since(c.pending[0].sent), sinceRead)-c.slowest, 0)
 }
 
 // Newest returns the newest response. It has Data only if it has Failed.
