@@ -167,7 +167,7 @@ e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more request
 	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
 
 sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
-	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run TestStories ./internal/testbed/stories \
+	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestStories|TestSlowCards' ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
 sim-owner: ## the same for the stories of an owner who errs, and of one who is innocent

@@ -61,6 +61,9 @@ type process struct {
 func (s *story) start(b *board) {
 	b.host = s.network.Host(b.ip)
 	b.host.Mount(filepath.Join(s.dir, b.name))
+	if s.beforeStart != nil {
+		s.beforeStart(b)
+	}
 	ctx, end := context.WithCancel(context.Background())
 	p := &process{end: end, ended: make(chan struct{})}
 	b.process, b.diskDown = p, false

@@ -26,6 +26,8 @@ var firstKey, keysEnd = []byte("k"), []byte("l")
 
 // recorder makes the calls of all clients, and keeps them for checkHistory.
 type recorder struct {
+	diskTime time.Duration // is added to the timeouts of calls; set before the first one
+
 	mu       sync.Mutex // guards the fields below
 	calls    []call
 	values   int       // number of values that were handed out
@@ -58,7 +60,7 @@ func (r *recorder) do(ctx context.Context, b *board, c call) call {
 	}
 	r.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, callTimeout+r.diskTime)
 	defer cancel()
 	c.answered = send(ctx, pb.NewKVClient(b.conn), &c) == nil
 

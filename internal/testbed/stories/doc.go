@@ -27,6 +27,13 @@
 //	make sim SEED=17 RUNS=200 # one seed, again and again
 //	make sim-broken           # each build that is broken on purpose must fail a story
 //
+// # Slow cards
+//
+// In these stories, each sync of each board takes 5 to 500 ms, cards pause, and starts lose the processor. The boards
+// found a cluster, lose their leader in three ways, lose power, add and promote a member or use their witness, and
+// change their token. A story also fails if one of these takes longer than its budget of election timeouts and syncs
+// (slowcards_test.go). make sim runs one such story for every four others.
+//
 // # An owner who errs
 //
 // These stories have a site with a token, a spare machine, and an owner who does things in any order: empty a data

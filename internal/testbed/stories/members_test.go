@@ -48,7 +48,7 @@ func (s *story) changeMembers() {
 // askAnyMember makes a call at a random member that runs.
 func (s *story) askAnyMember(fn func(context.Context, pb.ClusterClient) error) error {
 	members := slices.DeleteFunc(s.memberBoards(), func(b *board) bool { return b.id == 0 })
-	ctx, cancel := context.WithTimeout(s.clientsCtx, callTimeout)
+	ctx, cancel := s.newCall()
 	defer cancel()
 	return fn(ctx, pb.NewClusterClient(members[s.random.IntN(len(members))].conn))
 }

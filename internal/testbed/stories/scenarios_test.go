@@ -324,19 +324,24 @@ func (r *trial) rotate() []task {
 	post := func(path string) task {
 		return r.calling(path, func(ctx context.Context) error {
 			time.Sleep(writePause)
-			host, socket := r.first.host, filepath.Join(r.first.member.DataDir, datadir.AdminSocket)
-			dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return host.DialContext(ctx, "unix", socket)
-			}
-			admin := &http.Transport{DialContext: dial, DisableKeepAlives: true}
-			_, err := callHTTP(ctx, admin, http.MethodPost, "http://member"+path)
-			if err != nil && strings.Contains(err.Error(), "the token was replaced") {
-				return nil // by an attempt without an answer
-			}
-			return err
+			return r.first.changeToken(ctx, path)
 		})
 	}
 	return []task{post("/token/rotate"), post("/token/finish"), pause(time.Second)}
+}
+
+// changeToken takes a step of limpet token rotate.
+func (b *board) changeToken(ctx context.Context, path string) error {
+	host, socket := b.host, filepath.Join(b.member.DataDir, datadir.AdminSocket)
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return host.DialContext(ctx, "unix", socket)
+	}
+	admin := &http.Transport{DialContext: dial, DisableKeepAlives: true}
+	_, err := callHTTP(ctx, admin, http.MethodPost, "http://member"+path)
+	if err != nil && strings.Contains(err.Error(), "the token was replaced") {
+		return nil // by an attempt without an answer
+	}
+	return err
 }
 
 func (r *trial) handOver() []task {

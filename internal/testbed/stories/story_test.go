@@ -73,6 +73,7 @@ type story struct {
 	backup      server.Backup // of all members
 	memoryBytes int64         // of each member; 0: that of the process
 	configure   func(*board)  // if set, it changes the settings of each new member
+	beforeStart func(*board)  // if set, it prepares the host of each process
 
 	recorder
 	records        *records
@@ -101,7 +102,7 @@ func newStory(t *testing.T, network *sim.Network, sh shape, seed uint64) *story 
 
 // newCall returns the context for one call of a client.
 func (s *story) newCall() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.clientsCtx, callTimeout)
+	return context.WithTimeout(s.clientsCtx, callTimeout+s.diskTime)
 }
 
 // tell runs the story of a seed.
@@ -169,6 +170,15 @@ func (s *story) await(limit time.Duration, what string, cond func() bool) {
 
 // startBoards starts the cluster, and waits until all of it votes.
 func (s *story) startBoards() {
+	s.startFounders()
+	if s.witness {
+		s.addWitness()
+	}
+	s.awaitVoters()
+}
+
+// startFounders starts members that name each other.
+func (s *story) startFounders() {
 	s.step("start: %s", s.name)
 	var founders []string
 	for range s.members {
@@ -179,10 +189,6 @@ func (s *story) startBoards() {
 		b.member.InitialCluster = strings.Join(founders, ",")
 		s.start(b)
 	}
-	if s.witness {
-		s.addWitness()
-	}
-	s.awaitVoters()
 }
 
 func (s *story) startAllClients() {
@@ -290,7 +296,7 @@ func (s *story) awaitVoters() {
 }
 
 func (s *story) knowsVoters(b *board) bool {
-	ctx, cancel := context.WithTimeout(s.clientsCtx, callTimeout)
+	ctx, cancel := s.newCall()
 	defer cancel()
 	list, err := pb.NewClusterClient(b.conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil || len(list.Members) != len(s.boards) {
