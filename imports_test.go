@@ -214,7 +214,7 @@ var allowedImports = []importRule{
 		"cluster/internal/report", "internal/finding", "internal/events", "internal/member/keymemory",
 		"internal/localnet", "internal/member/diskalarm", "cluster/plan", "raftfsm", "witness/link", "txn", "discovery",
 		"peer", "internal/damage", "internal/wait", "internal/othertoken", "internal/site",
-		"internal/member/kubeservers",
+		"internal/member/kubeservers", "internal/fileutil",
 	}},
 	{"cluster/internal/report", []string{
 		"internal/disks", "internal/site", "internal/member/kubeservers",

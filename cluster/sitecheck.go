@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"limpet/discovery"
 	"limpet/internal/events"
+	"limpet/internal/fileutil"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 )
@@ -54,15 +56,15 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 	if state := s.self.Identity().Site; !state.IsNew && state.YieldsTo == 0 && !s.hasMetStranger.Load() {
 		describe = s.describeQuickly
 	}
-	var pausedSince time.Time
+	var pausedUntil time.Time
 	for pause := retryPause; ; pause, describe = min(pause+retryPause, maxLookPause), s.describeAll {
 		sight := s.sightOf(describe(ctx))
 		verdict, rival := sight.Decide()
 		if verdict != site.Pause {
-			pausedSince = time.Time{}
-		} else if pausedSince.IsZero() {
-			pausedSince = time.Now()
-		} else if time.Since(pausedSince) > time.Second+4*s.self.cfg.Election { // two elections
+			pausedUntil = time.Time{}
+		} else if pausedUntil.IsZero() {
+			pausedUntil = time.Now().Add(s.timeToElect())
+		} else if time.Now().After(pausedUntil) {
 			verdict = site.Proceed
 		}
 		if ctx.Err() != nil {
@@ -80,6 +82,13 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 		case <-time.After(pause):
 		}
 	}
+}
+
+// timeToElect returns how long another cluster may need to open its logs, and for two elections. Its disks are taken
+// to be like this member's.
+func (s *SiteCheck) timeToElect() time.Duration {
+	const syncs = 24
+	return time.Second + 4*s.self.cfg.Election + syncs*fileutil.SyncTime(filepath.Dir(s.self.cfg.Roster.file))
 }
 
 // act stores the verdict, and shows it.

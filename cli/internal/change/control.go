@@ -23,6 +23,8 @@ const (
 	pollInterval = 500 * time.Millisecond
 	// shortWait is enough to find boards that run. longWait also covers a witness that delays its vote.
 	shortWait, longWait = 5 * time.Second, time.Minute
+	// waitSyncs is how many syncs are added to both. A founder needs so many from its open log to its first write.
+	waitSyncs = 40
 	// startLimit is how long a member may neither serve nor work on its data.
 	startLimit = 10 * time.Minute
 	// minWorkBytes is read or written between two polls by a member that works on its data, also with a slow card or
@@ -172,9 +174,9 @@ func (s *Service) awaitStart(
 			return "", fmt.Errorf("%s is not ready, and has made no progress for %v", s.Name, startLimit)
 		case waiting == "":
 			since = time.Now()
-		case mayWait && time.Since(since) > shortWait:
+		case mayWait && time.Since(since) > shortWait+waitSyncs*s.syncTime:
 			return waiting, nil
-		case time.Since(since) > longWait:
+		case time.Since(since) > longWait+waitSyncs*s.syncTime:
 			return "", fmt.Errorf("%s is not ready: it is waiting %s", s.Name, waiting)
 		}
 	}

@@ -23,13 +23,15 @@ func TestStartIsNotGivenUpWhileItWorks(t *testing.T) {
 		mayWait  bool
 		endsAt   time.Duration
 		fails    bool
+		syncTime time.Duration
 	}{
-		"reads its data": {worksFor: needed, endsAt: needed},
-		"catches up":     {waiting: catchingUp, worksFor: needed, endsAt: needed},
-		"joins":          {waiting: catchingUp, worksFor: needed, mayWait: true, endsAt: needed},
-		"hangs":          {worksFor: time.Hour, endsAt: time.Hour + startLimit, fails: true},
-		"is left alone":  {waiting: catchingUp, worksFor: time.Hour, endsAt: time.Hour + longWait, fails: true},
-		"may wait":       {waiting: catchingUp, mayWait: true, endsAt: shortWait},
+		"reads its data":  {worksFor: needed, endsAt: needed},
+		"catches up":      {waiting: catchingUp, worksFor: needed, endsAt: needed},
+		"joins":           {waiting: catchingUp, worksFor: needed, mayWait: true, endsAt: needed},
+		"hangs":           {worksFor: time.Hour, endsAt: time.Hour + startLimit, fails: true},
+		"is left alone":   {waiting: catchingUp, worksFor: time.Hour, endsAt: time.Hour + longWait, fails: true},
+		"may wait":        {waiting: catchingUp, mayWait: true, endsAt: shortWait},
+		"has a slow card": {waiting: catchingUp, mayWait: true, syncTime: time.Second / 2, endsAt: 25 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testtime.Simulate(t, func(t *testing.T) {
@@ -45,7 +47,7 @@ func TestStartIsNotGivenUpWhileItWorks(t *testing.T) {
 					received := int64(work/(4*time.Second)) * 100_000 // a slow line
 					return byteCounts{read: proc + gossip, written: received + gossip}
 				}
-				_, err := new(Service).awaitStart(t.Context(), poll, movedBytes, c.mayWait)
+				_, err := (&Service{syncTime: c.syncTime}).awaitStart(t.Context(), poll, movedBytes, c.mayWait)
 				if took := time.Since(began); (err != nil) != c.fails || (took-c.endsAt).Abs() > time.Second {
 					t.Errorf("got the error %v after %v, want %+v", err, took, c)
 				}

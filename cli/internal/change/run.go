@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
 
 	"limpet/cli/printer"
+	"limpet/internal/fileutil"
 	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/systemd"
@@ -157,6 +159,13 @@ func (r *run) restart(ctx context.Context, mayWait bool) error {
 	if !isBrief() {
 		r.say("starting %s", r.Service.Name)
 	}
+
+	dir := r.next.DataDir
+	if _, err := os.Stat(dir); err != nil { // the first start creates it
+		dir = filepath.Dir(dir)
+	}
+	r.Service.syncTime = fileutil.SyncTime(dir)
+
 	waiting, err := r.Service.restart(ctx, mayWait)
 	if err == nil && waiting != "" {
 		r.say("%s is running, but not ready yet: it is waiting %s", r.Service.Name, waiting)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"limpet/cli/internal/lazy"
 	"limpet/safefile"
@@ -26,6 +27,8 @@ type Service struct {
 	isOpenRC   bool
 	isPackaged bool
 	isOwn      bool // limpet has written its file, and may write it again
+
+	syncTime time.Duration // of the disk with the data; 0 if unknown
 }
 
 var (
