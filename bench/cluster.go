@@ -36,16 +36,21 @@ var clustersStarted atomic.Int64
 
 // startEmptyCluster starts a cluster of a side with new, empty data folders.
 func (b *bench) startEmptyCluster(ctx context.Context, s *side, members int) (*cluster, error) {
+	configs, err := b.newEmptyConfigs(s, members)
+	if err != nil {
+		return nil, err
+	}
+	return s.startCluster(ctx, configs, b.profiles(s))
+}
+
+// newEmptyConfigs returns the configs of a cluster with new, empty data folders.
+func (b *bench) newEmptyConfigs(s *side, members int) ([]serverConfig, error) {
 	number := clustersStarted.Add(1)
 	var dirs []string
 	for i := range members {
 		dirs = append(dirs, filepath.Join(b.workDir, fmt.Sprintf("%s-%03d-%d", s.name, number, i+1)))
 	}
-	configs, err := newServerConfigs(dirs...)
-	if err != nil {
-		return nil, err
-	}
-	return s.startCluster(ctx, configs, b.profiles(s))
+	return newServerConfigs(dirs...)
 }
 
 // startCluster starts a server for each config. It returns when all of them answer and name the same leader.
@@ -85,6 +90,32 @@ func (c *cluster) moveLeaderFirst(ctx context.Context) error {
 	}
 	c.members[0], c.members[lead] = c.members[lead], c.members[0]
 	return nil
+}
+
+// settle waits until all members can vote and name the same leader, and then pauses.
+func (c *cluster) settle(ctx context.Context, pause time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, eventTimeout+pause)
+	defer cancel()
+
+	if err := c.moveLeaderFirst(ctx); err != nil {
+		return err
+	}
+	return sleep(ctx, pause)
+}
+
+// leaderTerm calls moveLeaderFirst, and returns the leader's term.
+func (c *cluster) leaderTerm(ctx context.Context) (uint64, error) {
+	if err := c.moveLeaderFirst(ctx); err != nil {
+		return 0, err
+	}
+	conn, err := dialTLS(c.address(), c.side.tls)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+
+	st, err := pb.NewMaintenanceClient(conn).Status(ctx, &pb.StatusRequest{})
+	return st.GetRaftTerm(), err
 }
 
 // remarkLeaderChange adds a remark to the report if the leader has changed since moveLeaderFirst was last
@@ -215,6 +246,20 @@ func (c *cluster) finalCost() usage {
 		total = total.plus(v.finalCost)
 	}
 	return total
+}
+
+// killTogether kills all members before it waits for their end, so that none has time for an election.
+func (c *cluster) killTogether() error {
+	for _, v := range slices.Backward(c.members) {
+		if err := v.sendFailure(leaderKilled); err != nil {
+			return err
+		}
+	}
+
+	for _, v := range c.members {
+		<-v.done
+	}
+	return nil
 }
 
 // killAndExplain kills all members. It returns err with the cause that server.killAndExplain may add.

@@ -20,7 +20,7 @@ type config struct {
 	sides         []string
 	rounds        int           // 0 means that each row has its own number
 	duration      time.Duration // measured window of a rate
-	settle        time.Duration // pause before memory or idle CPU is measured
+	settle        time.Duration // pause before memory, idle CPU, or an event of the group slow is measured
 	idleDuration  time.Duration // measured window of the idle row; 0 means the whole idle phase of the trace
 	idleSetups    []string
 	stallDuration time.Duration
@@ -87,7 +87,8 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.IntVar(&c.rounds, "rounds", 0, "rounds of each row (default: 1, 3 or 5, depending on the row)")
 	f.DurationVar(&c.duration, "duration", 2*time.Second,
 		"measured window of a rate, after a warm-up; series use half of it, and cards four times as much")
-	f.DurationVar(&c.settle, "settle", 5*time.Second, "pause before memory or idle CPU is measured")
+	f.DurationVar(&c.settle, "settle", 5*time.Second,
+		"pause before memory, idle CPU, or an event of the group slow is measured")
 	f.DurationVar(&c.idleDuration, "idle-duration", 0, "measured window of the idle row (default: all, up to 804s)")
 	f.Func("idle-setups", "comma-separated `setups` of the idle row, of "+strings.Join(idleSetupNames(), ","),
 		choose(&c.idleSetups, idleSetupNames()))

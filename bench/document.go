@@ -89,6 +89,25 @@ const cardMethod = `
 - **A scattered compaction** follows 20 000 puts of 3000 bytes to random keys, of which half survive.
 `
 
+const slowNote = `
+The times are those until a write is answered. Both stores have their default timeouts. **No real card was measured.**
+`
+
+const slowMethod = `
+- **Slow syncs.** strace delays the return of each fsync and fdatasync by the given time, in addition to the time of the
+  real disk. The syncs of two threads overlap, where a card would serve one after the other. That favours a store that
+  syncs several files at once. strace also costs CPU. The six setups run at the same time.
+- **A busy cluster** has three clients at each member, also during starts. Each puts 256 bytes, and pauses for 20 ms
+  after the answer. An idle cluster gets only the write that ends each measurement.
+- **A start** lasts from the start of the processes until the first member has answered a put. A refused put is repeated
+  after 10 ms. For a restart, all members are killed together. The page cache keeps their data.
+- **A failover** begins with the signal, 5 s after all three members have named the same leader. The two other members
+  are asked every 10 ms until they name a new leader. The failover ends when one of them has then answered a put.
+  Writes that the old leader still answers do not shorten it, unlike the time without writes in the section above.
+  A round has one failover for each of SIGTERM, SIGKILL and SIGSTOP.
+- **A split vote** is a failover that needed more than one term, for whatever reason.
+`
+
 const restoreNote = `limpet restores its continuous backup from a folder.
 litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
@@ -190,6 +209,7 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.add(cardMethod)
 	d.addGroup("One member", "single")
 	d.addGroup("Three members", "x3")
+	d.addSlowGroup()
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)
@@ -237,6 +257,19 @@ func (d *document) addGroup(title, name string) {
 	}
 	d.add("## "+title, commonTable(rows, comparedSides, d.rec, false), table)
 	d.addFolded("Latencies and further costs", commonTable(rows, comparedSides, d.rec, true))
+}
+
+// addSlowGroup appends the section of the group slow, if one of its rows has figures.
+func (d *document) addSlowGroup() {
+	rows := d.group("slow")
+	if !slices.ContainsFunc(rows, d.rec.hasFigures) {
+		return
+	}
+
+	d.add("## When all cards are slow", slowNote, commonTable(rows, comparedSides, d.rec, false))
+	d.add(splitVotesTable(d.rec))
+	d.addFolded("Each restart and failover, and further costs", commonTable(rows, comparedSides, d.rec, true))
+	d.add(slowMethod)
 }
 
 func (d *document) addSeries(r *row) {

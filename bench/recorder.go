@@ -33,6 +33,16 @@ func (c *recorder) add(s *side, got sample) {
 	}
 }
 
+// hasFigures reports whether a side has a figure in the row. No row may be running.
+func (c *recorder) hasFigures(r *row) bool {
+	for at := range c.values {
+		if strings.HasPrefix(at.metric, r.name+".") {
+			return true
+		}
+	}
+	return false
+}
+
 // fail records why a side has no figures in a row, or none from this round on.
 func (c *recorder) fail(r *row, s *side, step string, err error) {
 	c.mu.Lock()

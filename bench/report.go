@@ -37,6 +37,9 @@ func (p report) tables() string {
 	if t := commonTable(p.rows, names, p.rec, true); t != "" {
 		b.WriteString("\n" + t)
 	}
+	if t := splitVotesTable(p.rec); t != "" {
+		b.WriteString("\n" + t)
+	}
 	return b.String()
 }
 

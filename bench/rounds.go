@@ -21,15 +21,16 @@ const (
 	referenceTries = 3
 	// roundTimeout ends a round that hangs. The windows and stalls of the round are added.
 	roundTimeout = 10 * time.Minute
+	// batchStagger is the time between the starts of two rows of a batch. Without it, the first servers of all rows
+	// would compete for the CPU.
+	batchStagger = 3 * time.Second
 )
 
-// runRows runs the rows that need a quiet machine one after the other, and then all others at the same time. It
+// runRows runs the rows that need a quiet machine batch after batch, and then all others at the same time. It
 // returns an error only if ctx ends.
 func (b *bench) runRows(ctx context.Context, rows []*row) error {
-	for _, r := range rows {
-		if !r.concurrent {
-			b.runRow(ctx, r)
-		}
+	for _, batch := range quietBatches(rows) {
+		b.runBatch(ctx, batch)
 	}
 	b.say("no further row needs a quiet machine")
 	var wg sync.WaitGroup
@@ -40,6 +41,36 @@ func (b *bench) runRows(ctx context.Context, rows []*row) error {
 	}
 	wg.Wait()
 	return context.Cause(ctx)
+}
+
+// quietBatches divides the rows that need a quiet machine into batches. Rows of one batch must follow each other.
+// A row without a batch runs alone.
+func quietBatches(rows []*row) (batches [][]*row) {
+	previous := ""
+	for _, r := range rows {
+		if r.concurrent {
+			continue
+		}
+		if r.batch == "" || r.batch != previous {
+			batches = append(batches, nil)
+		}
+		last := len(batches) - 1
+		batches[last] = append(batches[last], r)
+		previous = r.batch
+	}
+	return batches
+}
+
+// runBatch runs rows at the same time.
+func (b *bench) runBatch(ctx context.Context, rows []*row) {
+	var wg sync.WaitGroup
+	for i, r := range rows {
+		if i > 0 && sleep(ctx, batchStagger) != nil {
+			break
+		}
+		wg.Go(func() { b.runRow(ctx, r) }) // ends with the row
+	}
+	wg.Wait()
 }
 
 // runRow runs a row, and records its error or panic as a failure, so that the other rows keep their samples.

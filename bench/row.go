@@ -40,6 +40,20 @@ type row struct {
 
 	isFair       bool // faircard slows its cards down, instead of a control group
 	hasAPIServer bool // so the store requires client certificates
+	allSlow      bool // it measures the availability of a cluster whose disks are all slow
+
+	// batch is the same for rows that need a quiet machine, but mostly wait. They run at the same time.
+	batch string
+}
+
+// addCosts adds metrics as costs. It puts the row's name before each id, and setup before each title.
+func (r *row) addCosts(setup string, metrics ...metric) {
+	for _, m := range metrics {
+		m.id = r.name + "." + m.id
+		m.title = setup + ": " + m.title
+		m.isCost = true
+		r.metrics = append(r.metrics, m)
+	}
 }
 
 // neededSides returns the sides that the row compares.
@@ -53,7 +67,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		[]*row{restoreRow()}, seriesRows())
+		syncRows(), []*row{restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
@@ -98,7 +112,9 @@ var kineRows = []string{"put1", "put200", "get200", "list"}
 // rowGroups are the names for groups of rows on the command line.
 var rowGroups = map[string]func(*row) bool{
 	"single": func(r *row) bool { return r.members <= 1 && r.series == nil && r.tables == nil && !r.onCard },
-	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer },
+	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer && !r.allSlow },
+	"slow":   func(r *row) bool { return r.allSlow },
+	"sync":   func(r *row) bool { return r.batch == "sync" },
 	"api":    func(r *row) bool { return r.hasAPIServer },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },

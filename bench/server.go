@@ -205,7 +205,7 @@ func (v *server) whileRunning(ctx context.Context) (context.Context, context.Can
 }
 
 // address returns host:port for clients.
-func (v *server) address() string { return fmt.Sprintf("127.0.0.1:%d", v.config.clientPort) }
+func (v *server) address() string { return v.config.address() }
 
 // cost returns the CPU time and the bytes written so far.
 func (v *server) cost() (usage, error) { return readCost(v.pid) }

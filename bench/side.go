@@ -51,6 +51,9 @@ type serverConfig struct {
 
 func (c serverConfig) peerURL() string { return fmt.Sprintf("http://127.0.0.1:%d", c.peerPort) }
 
+// address returns host:port for clients.
+func (c serverConfig) address() string { return fmt.Sprintf("127.0.0.1:%d", c.clientPort) }
+
 // newSide builds the binaries of a side into binDir.
 func newSide(ctx context.Context, name, binDir string) (*side, error) {
 	switch name {
