@@ -69,7 +69,7 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 	defer func() { s.conflicts.Add(throttled.conflicts.Load()) }()
 	layout := diskLayout{name: r.name, members: r.members, bytes: cardBytes}
 	if r.isFair {
-		layout.cardProgram = filepath.Join(b.workDir, "faircard")
+		layout.cardProgram = filepath.Join(b.workDir, "faircard-"+r.name) // rows of a batch build at the same time
 		if err := goBuild(ctx, ".", layout.cardProgram, "./faircard", pureGoSettings...); err != nil {
 			return nil, err
 		}

@@ -98,7 +98,7 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.Func("caps", "comma-separated `caps` in MiB that the rows cap1m and captrace try", c.setCaps)
 	f.BoolVar(&c.quick, "quick", false,
 		"a short trial: 1 round, windows of 1s, 20s idle, a stall of 15s, 50 000 revisions and keys, "+
-			"a tenth of the data on cards")
+			"a tenth of the data on cards, an image pull of 10s")
 	f.BoolVar(&c.write, "write", false, "replace the measured rows in "+samplesFile+", RESULTS.md and the charts")
 	f.BoolVar(&c.render, "render", false, "measure nothing; write RESULTS.md and the charts from "+samplesFile)
 	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")

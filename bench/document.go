@@ -106,6 +106,10 @@ const slowMethod = `
   Writes that the old leader still answers do not shorten it, unlike the time without writes in the section above.
   A round has one failover for each of SIGTERM, SIGKILL and SIGSTOP.
 - **A split vote** is a failover that needed more than one term, for whatever reason.
+- **An image pull** uses no strace. Each of three members has a [fair card](README.md#the-fair-card). For 40 s, another
+  process writes and syncs files of 1 to 20 MiB on each card. Both stores get the same files. Here the idle cluster has
+  one client at each member, which pauses for 300 ms. A client gives a put 5 s, and repeats it 100 ms after a failure.
+  The time of a write includes all its tries. The two setups run at the same time.
 `
 
 const restoreNote = `limpet restores its continuous backup from a folder.

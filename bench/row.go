@@ -67,7 +67,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), []*row{restoreRow()}, seriesRows())
+		syncRows(), pullRows(), []*row{restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.

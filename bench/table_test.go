@@ -109,7 +109,7 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ownTables = 2 // idle and restore
-	others := ownTables + len(seriesRows()) + len(cardRows()) + len(kubeRows()) + len(syncRows())
+	others := ownTables + len(seriesRows()) + len(cardRows()) + len(kubeRows()) + len(syncRows()) + len(pullRows())
 	if len(single) == 0 || len(three) == 0 || others+len(single)+len(three) != len(allRows()) {
 		t.Errorf("%d single rows and %d of three members, of %d", len(single), len(three), len(allRows()))
 	}
