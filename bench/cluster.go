@@ -36,19 +36,19 @@ var clustersStarted atomic.Int64
 
 // startEmptyCluster starts a cluster of a side with new, empty data folders.
 func (b *bench) startEmptyCluster(ctx context.Context, s *side, members int) (*cluster, error) {
-	configs, err := b.newEmptyConfigs(s, members)
+	configs, err := newEmptyConfigs(b.workDir, s, members)
 	if err != nil {
 		return nil, err
 	}
 	return s.startCluster(ctx, configs, b.profiles(s))
 }
 
-// newEmptyConfigs returns the configs of a cluster with new, empty data folders.
-func (b *bench) newEmptyConfigs(s *side, members int) ([]serverConfig, error) {
+// newEmptyConfigs returns the configs of a cluster with new, empty data folders in parent.
+func newEmptyConfigs(parent string, s *side, members int) ([]serverConfig, error) {
 	number := clustersStarted.Add(1)
 	var dirs []string
 	for i := range members {
-		dirs = append(dirs, filepath.Join(b.workDir, fmt.Sprintf("%s-%03d-%d", s.name, number, i+1)))
+		dirs = append(dirs, filepath.Join(parent, fmt.Sprintf("%s-%03d-%d", s.name, number, i+1)))
 	}
 	return newServerConfigs(dirs...)
 }

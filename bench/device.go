@@ -204,8 +204,19 @@ func (d *device) freezeFor(ctx context.Context, duration time.Duration) error {
 
 // close unmounts the device and removes its image.
 func (d *device) close() error {
-	_, err := runCommand("umount", d.dir)
-	return errors.Join(err, d.detach())
+	return errors.Join(d.unmount(), d.detach())
+}
+
+// unmount tries for some seconds, since strace ends a moment after its server, and has the server's log open.
+func (d *device) unmount() error {
+	deadline := time.Now().Add(5 * time.Second)
+	for {
+		_, err := runCommand("umount", d.dir)
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 func (d *device) detach() error {

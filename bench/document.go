@@ -94,13 +94,14 @@ The times are those until a write is answered. Both stores have their default ti
 `
 
 const slowMethod = `
-- **Slow syncs.** strace delays the return of each fsync and fdatasync by the given time, in addition to the time of the
-  real disk. The syncs of two threads overlap, where a card would serve one after the other. That favours a store that
-  syncs several files at once. strace also costs CPU. The six setups run at the same time.
+- **Slow syncs.** strace delays the return of each fsync and fdatasync by the given time. Each setup has an ext4 image
+  in memory, so no real disk adds to that. The syncs of two threads overlap, where a card would serve one after the
+  other. That favours a store that syncs several files at once. The setups of one run are measured at the same time.
+  strace costs CPU, which counts as that of other processes.
 - **A busy cluster** has three clients at each member, also during starts. Each puts 256 bytes, and pauses for 20 ms
   after the answer. An idle cluster gets only the write that ends each measurement.
 - **A start** lasts from the start of the processes until the first member has answered a put. A refused put is repeated
-  after 10 ms. For a restart, all members are killed together. The page cache keeps their data.
+  after 10 ms. For a restart, all members are killed together.
 - **A failover** begins with the signal, 5 s after all three members have named the same leader. The two other members
   are asked every 10 ms until they name a new leader. The failover ends when one of them has then answered a put.
   Writes that the old leader still answers do not shorten it, unlike the time without writes in the section above.

@@ -2,8 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"time"
 )
@@ -40,21 +43,41 @@ func syncRow(delay time.Duration, load writeLoad) *row {
 	metrics = append(metrics, metric{id: "split", title: "split votes in three failovers", unit: "1", secondary: true})
 	r.addCosts(fmt.Sprintf("syncs of %d ms, %s", delay.Milliseconds(), load.title), metrics...)
 
-	r.run = func(ctx context.Context, b *bench, r *row) error {
-		if _, err := exec.LookPath("strace"); err != nil {
-			return err
-		}
-		return b.runRounds(ctx, r, func(ctx context.Context, s *side, _ int) (sample, error) {
-			round := &syncRound{bench: b, row: r, side: s.withSlowSyncs(delay), load: load, got: sample{}}
-			for _, members := range []int{1, threeMembers} {
-				if err := round.measure(ctx, members); err != nil {
-					return nil, fmt.Errorf("cluster of %d: %w", members, err)
-				}
-			}
-			return round.got, nil
-		})
-	}
+	r.run = func(ctx context.Context, b *bench, r *row) error { return b.runSyncRow(ctx, r, delay, load) }
 	return r
+}
+
+func (b *bench) runSyncRow(ctx context.Context, r *row, delay time.Duration, load writeLoad) (err error) {
+	if !canMount() {
+		b.rec.remark(r.name + ": left out, since it needs root.")
+		return nil
+	}
+	if _, err := exec.LookPath("strace"); err != nil {
+		return err
+	}
+
+	// The data is on an ext4 image in memory. On a shared disk, a sync would also wait for those of the other rows.
+	// Directly on tmpfs, etcd would need 0.1 s of CPU to preallocate its log.
+	dir, err := os.MkdirTemp("/dev/shm", "limpet-bench-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	disk, err := mountDevice(filepath.Join(dir, "disk"), diskLayout{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, disk.close()) }()
+
+	return b.runRounds(ctx, r, func(ctx context.Context, s *side, _ int) (sample, error) {
+		round := &syncRound{bench: b, row: r, side: s.withSlowSyncs(delay), load: load, dir: disk.dir, got: sample{}}
+		for _, members := range []int{1, threeMembers} {
+			if err := round.measure(ctx, members); err != nil {
+				return nil, fmt.Errorf("cluster of %d: %w", members, err)
+			}
+		}
+		return round.got, nil
+	})
 }
 
 // withSlowSyncs returns a side whose servers run under strace, which delays the return of each sync. With -D, the
@@ -74,6 +97,7 @@ type syncRound struct {
 	row   *row
 	side  *side
 	load  writeLoad
+	dir   string // for the data of the members
 	got   sample
 }
 
@@ -86,7 +110,7 @@ func (r *syncRound) add(value float64, ids ...string) {
 
 // measure measures the first start of a cluster, its failovers if it has several members, and a start after a kill.
 func (r *syncRound) measure(ctx context.Context, members int) (err error) {
-	configs, err := r.bench.newEmptyConfigs(r.side, members)
+	configs, err := newEmptyConfigs(r.dir, r.side, members)
 	if err != nil {
 		return err
 	}
