@@ -13,10 +13,19 @@ import (
 // need 16 syncs for an election.
 const maxElectionTimeout = 16 * SlowSync
 
+// maxDoublings takes any election timeout there, and prevents an overflow.
+const maxDoublings = 11
+
+// voteSyncs is how many syncs the votes of a candidate and of a voter take together.
+const voteSyncs = 4
+
 // observe is the filter of raft's observer, which raft calls on its own goroutines. It selects changes of the leader.
 func (e *elector) observe(o *raft.Observation) bool {
 	if request, ok := o.Data.(raft.RequestVoteRequest); ok {
 		e.voteRequest.Store(&request)
+	}
+	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
+		e.setTimeout(voteSyncs) // raft reads it before a pre-vote, and keeps it for the election that follows
 	}
 	_, isLeader := o.Data.(raft.LeaderObservation)
 	return isLeader
@@ -50,7 +59,8 @@ func (e *elector) beforeTerm(term uint64) (vote []byte) {
 func (e *elector) beginCandidacy(term uint64) {
 	n := e.node
 	// raft's timer runs while votes are synced. So it doubles with each term, until there is a leader.
-	e.setTimeout(min(2*n.raft.ReloadableConfig().ElectionTimeout, maxElectionTimeout))
+	e.candidacies.Add(1)
+	e.setTimeout(voteSyncs)
 
 	// The requests for votes follow the write. A voter that became a candidate meanwhile would split the vote.
 	for _, id := range n.role.otherVoters() {
@@ -76,13 +86,17 @@ func (e *elector) hasRival() bool {
 // endElection is called when there is a leader.
 func (e *elector) endElection() {
 	e.rival.Store(nil)
-	e.setTimeout(e.node.cfg.ElectionTimeout)
+	e.candidacies.Store(0)
+	e.setTimeout(0)
 }
 
-// setTimeout sets how long raft waits for votes, and for a hand-over. The time after which it misses a leader stays.
-func (e *elector) setTimeout(d time.Duration) {
+// setTimeout sets how long raft waits for votes, and for a hand-over: the election timeout, doubled for each candidacy,
+// and the time of so many syncs. The time after which raft misses a leader stays.
+func (e *elector) setTimeout(syncs time.Duration) {
 	n := e.node
+	doubled := min(n.cfg.ElectionTimeout<<min(e.candidacies.Load(), maxDoublings), maxElectionTimeout)
+
 	timeouts := n.raft.ReloadableConfig()
-	timeouts.ElectionTimeout = max(d, n.cfg.ElectionTimeout)
+	timeouts.ElectionTimeout = max(doubled, n.cfg.ElectionTimeout) + syncs*min(n.logs.NewestWriteTime(), SlowSync)
 	_ = n.raft.ReloadConfig(timeouts) // raft refuses it while noElectionTimeout is in force, which must stay
 }

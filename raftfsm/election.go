@@ -33,6 +33,7 @@ type elector struct {
 
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
+	candidacies atomic.Uint32                           // of this member, since there was a leader
 	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
 	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
 }

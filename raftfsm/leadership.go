@@ -132,8 +132,8 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 
 	// After its election timeout, raft takes entries again. The candidate would lack them, and lose.
-	n.elector.setTimeout(n.cfg.ElectionTimeout + pace.HandOverSyncs*min(n.logs.NewestWriteTime(), SlowSync))
-	defer n.elector.setTimeout(n.cfg.ElectionTimeout)
+	n.elector.setTimeout(pace.HandOverSyncs)
+	defer n.elector.setTimeout(0)
 
 	point.Step(n.cfg.Dir, "hand over")
 	quit, cancel := context.WithCancel(ctx)

@@ -210,3 +210,23 @@ func TestLeaderStaysWhileAllCardsTakeAnImage(t *testing.T) {
 		leader.put("k", "a long stall is still a reason to hand over")
 	})
 }
+
+// TestRaftsOwnElectionTakesOneTerm leaves the election to one member's raft, so that it follows a pre-vote.
+func TestRaftsOwnElectionTakesOneTerm(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, withDefaultTimeouts)
+		for _, p := range c.members {
+			p.setSyncTime(SlowSync)
+		}
+		old, _ := c.leaderAndFollower()
+		term := old.Term()
+		for _, p := range c.members {
+			p.elector.startedTerm.Store(term + 1)
+		}
+		c.others(old)[1].elector.restsUntil.Store(new(time.Now().Add(time.Hour)))
+
+		old.halt()
+		c.leader().wantToLead(term + 1)
+	})
+}
