@@ -232,6 +232,7 @@ var allowedImports = []importRule{
 		"internal/invariants", "internal/damage",
 	}},
 	{"raftfsm", []string{
+		"internal/fileutil",
 		"raftfsm/internal/logdir", "raftfsm/internal/pace",
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "internal/invariants",
 		"witness/link", "txn", "auth", "v2tree", "sqlstore", "internal/wait", "internal/damage",

@@ -31,6 +31,7 @@ type elector struct {
 	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
 	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
+	testsDisk   atomic.Bool                             // the write of diskAnswers runs
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
 	candidacies atomic.Uint32                           // of this member, since there was a leader

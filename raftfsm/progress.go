@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/transport"
@@ -118,11 +119,30 @@ func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
 		return true
 	case !e.works(), isTooEarly:
 		return false
+	case q.Stalled > 0 && q.Stalled < pace.BusyPatience && !e.diskAnswers():
+		return false
 	case q.Kind == transport.CanFollow:
 		return true
 	}
 	isAsked := func(s Server) bool { return s.ID != memberID(from) }
 	return n.role.isVoter() && !n.lost.areMissing() && e.quorumCanFollow(q.Stalled, isAsked)
+}
+
+// diskAnswers reports whether a test write ends before it counts as hanging. A stalled leader sends no entries, so the
+// log does not show whether this member's disk has become busy, too.
+func (e *elector) diskAnswers() bool {
+	n := e.node
+	if e.testsDisk.Swap(true) {
+		return false
+	}
+
+	return enoughAgree(n.ctx, n.cfg.hangTime(), 1, []string{n.cfg.Dir}, func(dir string) bool {
+		defer e.testsDisk.Store(false)
+		began := time.Now()
+		fileutil.SyncTime(dir)
+		n.pace.NotePause(time.Since(began))
+		return true
+	})
 }
 
 // quorumCanFollow reports whether the voters that can take entries from this member are a quorum with it.

@@ -230,3 +230,21 @@ func TestRaftsOwnElectionTakesOneTerm(t *testing.T) {
 		c.leader().wantToLead(term + 1)
 	})
 }
+
+// TestLeaderStaysIfOtherCardsPauseJustAfterIt has members that store the leader's last entry before their cards pause.
+func TestLeaderStaysIfOtherCardsPauseJustAfterIt(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, withDefaultTimeouts)
+		leader, _ := c.leaderAndFollower()
+		term := leader.Term()
+		c.mountAll()
+		for _, p := range c.others(leader) {
+			time.AfterFunc(100*time.Millisecond, func() { p.host.PauseCard(2 * time.Second) })
+		}
+
+		leader.host.PauseCard(3 * time.Second)
+		leader.put("k", "v")
+		leader.wantToLead(term)
+	})
+}

@@ -41,17 +41,27 @@ type Meter struct {
 	applyPausedAt time.Time
 }
 
-// NoteWrite records a write of the log. It returns true after each series of slow ones.
-func (m *Meter) NoteWrite(took time.Duration) (isSlow bool) {
+// NotePause records a write to the disk of the log, if it has taken long enough for a pause.
+func (m *Meter) NotePause(took time.Duration) {
+	if took < PauseTime {
+		return
+	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.newestWrite = took
-	if took >= PauseTime {
-		m.logPausedAt = time.Now()
-	}
+	m.logPausedAt = time.Now()
 	if took > longPause {
 		m.longPausesAt = [2]time.Time{time.Now(), m.longPausesAt[0]}
 	}
+}
+
+// NoteWrite records a write of the log. It returns true after each series of slow ones.
+func (m *Meter) NoteWrite(took time.Duration) (isSlow bool) {
+	m.NotePause(took)
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.newestWrite = took
 	if took < m.Election/2 {
 		m.slowWrites = 0
 		return false
