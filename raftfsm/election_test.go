@@ -171,6 +171,9 @@ func TestSoleVoterLeadsAtOnce(t *testing.T) {
 			if !m.Leading() || m.Leader() != 0xabc || !m.ReadsLocally() {
 				t.Fatalf("start %d: leading %v, leader %x, reads locally %v; want it to lead", i, m.Leading(), m.Leader(), m.ReadsLocally())
 			}
+			if got, want := m.Term(), uint64(i+2); got != want { // the first configuration has term 1
+				t.Errorf("start %d: got term %d, want %d", i, got, want)
+			}
 			m.put("k", "v")
 			m.stop()
 		}

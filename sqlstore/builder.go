@@ -18,7 +18,8 @@ const buildingSuffix = ".building"
 // into the cache are written to the file at once, so the memory does not grow with the number of
 // rows.
 var builderPragmas = []string{
-	"journal_mode = OFF",        // first, since the next one writes the file
+	"journal_mode = OFF", // these two come first, since auto_vacuum writes the file
+	"synchronous = OFF",
 	"auto_vacuum = INCREMENTAL", // must be set before the first table is created
 	"synchronous = NORMAL",      // without a journal, only the commit syncs
 	"cache_size = -512",

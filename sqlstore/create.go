@@ -7,7 +7,7 @@ import (
 	"limpet/internal/point"
 )
 
-// createIfMissing builds an empty database under another name, and renames it. That takes three syncs, where initSchema
+// createIfMissing builds an empty database under another name, and renames it. That takes two syncs, where initSchema
 // takes eleven in place. rewriteWAL then syncs the name.
 func createIfMissing(path string) (err error) {
 	// SQLite would apply the WAL of a removed database to the new one. Beside an empty file, it deletes that WAL.

@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"encoding/binary"
 	"fmt"
 
 	"github.com/hashicorp/raft"
@@ -30,9 +31,15 @@ type Configuration struct {
 // still known if its entry is damaged. Its Index is 0 if it is unknown.
 func (l *Log) Configuration() Configuration { return l.meta.read().notes.Configuration }
 
-// NoteConfiguration stores the newest configuration, which is in the log or in the snapshot already.
+// NoteConfiguration stores the newest configuration, which is in the log or in the snapshot already. A log
+// without a term gets that of the configuration.
 func (l *Log) NoteConfiguration(c Configuration) error {
-	return l.meta.write(func(m *metadata) { m.notes.Configuration = c })
+	return l.meta.write(func(m *metadata) {
+		m.notes.Configuration = c
+		if m.number(KeyTerm) == 0 {
+			m.stable[KeyTerm] = binary.LittleEndian.AppendUint64(nil, c.Term)
+		}
+	})
 }
 
 // noteConfigurationIn must be called before entries are written.
