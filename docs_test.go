@@ -214,6 +214,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		livedIn            = "lived-in, elections, 1 member | "
 		puts               = "puts/s, 200 clients (1/s)"
 		silent             = "↓ time without writes after SIGSTOP of the leader, 3 members (ms)"
+		slowCards          = "↓ syncs of 200 ms, idle: failover after SIGSTOP of the leader (s)"
 		stall              = "↓ longest time without a renewal (one every 2 s), card stalled at the leader"
 	)
 	cell := func(row string, column int) string { return lastCell(string(results), row, column) }
@@ -230,6 +231,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		all("↓ p99 of Kubernetes writes during the store's own snapshot command (ms)"),
 		all("↓ time from a power cut until the API server is ready (s)"),
 		{cell(silent, 0), cell(silent, 1), "–"},
+		{cell(slowCards, 0), cell(slowCards, 1), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},
 	}
 	_, table, _ := strings.Cut(strings.ReplaceAll(string(readme), "**", ""), "---:|\n")
