@@ -1,6 +1,7 @@
 package raftlog
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -8,10 +9,12 @@ import (
 // currentWrite times what raft's main goroutine is writing: entries, the term, a vote, or the removal of entries.
 type currentWrite struct {
 	began atomic.Pointer[time.Time] // nil between writes
-	end   atomic.Pointer[Position]  // see WritingUpTo
 
 	hangsAfter time.Duration
 	hangTimer  *time.Timer // nil unless OnHang was called
+
+	endMu sync.Mutex // guards end
+	end   Position   // see WritingUpTo
 }
 
 // OnHang makes the log call f on a goroutine of its own whenever a write has run for the given time. It must be called
@@ -31,10 +34,15 @@ func (l *Log) CurrentWriteTime() time.Duration {
 
 // WritingUpTo returns the last entry of the newest write of entries, which may still run; zero if there was none.
 func (l *Log) WritingUpTo() Position {
-	if end := l.current.end.Load(); end != nil {
-		return *end
-	}
-	return Position{}
+	l.current.endMu.Lock()
+	defer l.current.endMu.Unlock()
+	return l.current.end
+}
+
+func (c *currentWrite) setEnd(end Position) {
+	c.endMu.Lock()
+	defer c.endMu.Unlock()
+	c.end = end
 }
 
 // WriteHangs reports whether the current write has run for the time of OnHang, which must have been called.

@@ -269,7 +269,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 		l.Hooks.BeforeStoring(logs)
 	}
 	newest := logs[len(logs)-1]
-	l.current.end.Store(&Position{newest.Index, newest.Term})
+	l.current.setEnd(Position{newest.Index, newest.Term})
 	began := time.Now()
 	var noting time.Duration
 	err := l.timed(func() (err error) {
