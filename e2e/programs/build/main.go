@@ -1,14 +1,18 @@
 // Command build builds the programs with the given names, or all programs that tests run, and prints their
 // paths. Tests also build missing programs themselves; this command can do it in advance.
+// The hash of a commit stands for limpet at that commit.
 package main
 
 import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 
 	"limpet/e2e/programs"
 )
+
+var commitHash = regexp.MustCompile(`^[0-9a-f]{7,40}$`)
 
 func main() {
 	names := os.Args[1:]
@@ -16,7 +20,12 @@ func main() {
 		names = programs.Names()
 	}
 	for _, name := range names {
-		path, err := programs.Path(context.Background(), name)
+		build := programs.Path
+		if commitHash.MatchString(name) {
+			build = programs.Released
+		}
+
+		path, err := build(context.Background(), name)
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
