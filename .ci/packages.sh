@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # packages.sh [base|machines|board] installs the Debian packages that the tests need and this machine lacks.
-# Without root, it names the first missing one and fails. base leaves out those that only make e2e needs.
+# Without root, it names the missing ones and fails. base leaves out those that only make e2e needs.
 # machines is base and those that boot a Debian. board is only those of make e2e-board; no other choice has its emulator.
 set -euo pipefail
 case ${1:-} in
@@ -8,17 +8,24 @@ case ${1:-} in
 *) echo "usage: $0 [base|machines|board]" >&2; exit 2 ;;
 esac
 
+missing=()
 need() { # command-or-folder package...
 	command -v "$1" >/dev/null && return
 	[[ $1 = /* && -d $1 ]] && return
 	shift
-	if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
-		apt-get update -qq
-		DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >/dev/null
-	else
-		echo "please install: $*" >&2
+	missing+=("$@")
+}
+
+install_and_exit() {
+	[ ${#missing[@]} != 0 ] || exit 0
+	if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
+		echo "please install: ${missing[*]}" >&2
 		exit 1
 	fi
+
+	apt-get update -qq
+	DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
+	exit 0
 }
 
 if [ "${1:-}" = board ]; then
@@ -28,13 +35,14 @@ if [ "${1:-}" = board ]; then
 	need modprobe kmod
 	need cpio cpio
 	need xz xz-utils
-	exit 0
+	install_and_exit
 fi
 
 need make make
 need gcc gcc libc6-dev # the race detector is built with it
 need git git
 need shellcheck shellcheck
+need openssl openssl
 need sqlite3 sqlite3
 need unshare util-linux
 # several hosts on one machine: e2e/hosts, e2e/chaos
@@ -55,13 +63,13 @@ need /usr/lib/python3/dist-packages/google/protobuf python3-protobuf
 need /usr/lib/python3/dist-packages/etcd3 python3-etcd3
 need /usr/bin/mypy mypy
 need pyflakes3 pyflakes3
-[ "${1:-}" != base ] || exit 0
+[ "${1:-}" != base ] || install_and_exit
 
 # machines with a service manager of their own: e2e/install
 need debootstrap debootstrap debian-archive-keyring
 need systemd-nspawn systemd-container
 need busybox busybox
-[ "${1:-}" != machines ] || exit 0
+[ "${1:-}" != machines ] || install_and_exit
 # a kernel with FAT and NFS: e2e/mounts
 need linux.uml user-mode-linux
 need modprobe kmod
@@ -81,3 +89,4 @@ need qemu-mips qemu-user
 # the console: e2e/kube/browser
 need chromium-headless-shell chromium-headless-shell
 need /usr/share/fonts/truetype/dejavu fonts-dejavu-core
+install_and_exit
