@@ -33,8 +33,8 @@ NEWEST_GO ?= go1.27.3
 export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: aged compile-race e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-core test-race-api test-race-commands test-race-stories test-newest test-newest-http mutants
+.PHONY: aged compile-tests e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
+.PHONY: test-race-short test-without-root test-newest mutants
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
@@ -72,10 +72,6 @@ test-plain: ## the README's test command; some tests run only without the race d
 test-newest: ## the README's test command with the newest Go, which Go downloads; PACKAGES=./wire for some
 	GOTOOLCHAIN=$(NEWEST_GO) $(GO) test $(or $(PACKAGES),./...)
 
-test-newest-http: PACKAGES = ./wire ./server ./server/clientport ./internal/httpmemory ./witness \
-	./api/console ./api/gateway ./api/ops ./api/v2
-test-newest-http: test-newest
-
 golden: ## rewrites the golden files and the generated docs; read the diff afterwards
 	LIMPET_UPDATE_GOLDEN=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
 		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
@@ -107,23 +103,21 @@ RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE"
 test-race:
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
 
-# The next four targets divide test-race for .ci/run, with a sample of the stories.
-test-race-core:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) $$($(GO) list ./... | grep -vE '^limpet($$|/cli|/server$$|/archive|/backup|/api|/internal/(member|testbed))')
-	LIMPET_LONG_TESTS=1 $(GO) test ./cli ./server ./archive ./backup # their long tests, in case test-race-commands does not follow
-
-test-race-api:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./api/... ./internal/member/...
-
-test-race-commands:
-	LIMPET_LONG_TESTS=1 $(RACE_TEST) . ./cli/... ./server ./archive ./backup \
-		$$($(GO) list ./internal/testbed/... | grep -v /stories)
-
-test-race-stories:
+test-race-short: ## the race detector on every package, without the long tests
+	$(RACE_TEST) $$($(GO) list ./... | grep -v '/testbed/stories$$')
 	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1
 
-compile-race:
+# Root may write everywhere, so root runs these tests as the user nobody.
+test-without-root:
+	$(GO) test -exec 'setpriv --reuid=65534 --regid=65534 --clear-groups' \
+		-run '^Test(ReadOnlyFolder|ImportWithoutRights)$$' ./server/datadir ./cli/internal/copies
+
+# .ci/run compiles first, so that the compiler does not take the processors from tests that have time limits.
+compile-tests:
 	CGO_ENABLED=1 $(GO) list -export -deps -test $(RACE) ./... >/dev/null
+	for module in e2e e2e/conformance e2e/kube e2e/monitoring; do \
+		$(GO) list -C $$module -export -deps -test ./... >/dev/null || exit 1; \
+	done
 
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
@@ -137,7 +131,6 @@ check: rules ## also vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy
 	cd tools && $(GO) run ./internal/apicheck
 	GO="$(GO)" sh tools/lint.sh
 	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
-	$(MAKE) check-darwin
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product

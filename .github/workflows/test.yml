@@ -1,4 +1,4 @@
-# Each step only calls the Makefile, so that you can repeat it on your own machine.
+# Each step only calls .ci/run or the Makefile, so that you can repeat it on your own machine.
 name: test
 
 on:
@@ -18,33 +18,48 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  quick:
+  first:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 90
+    # The tests need Debian's packages, and root for namespaces, mounts and loop devices.
+    container: &debian
+      image: golang:1.26-bookworm
+      options: --privileged --init --cgroupns=host --volume /dev:/dev --volume /tmp --volume /var/tmp
+      env: # the checkout belongs to another user
+        GIT_CONFIG_COUNT: '1'
+        GIT_CONFIG_KEY_0: safe.directory
+        GIT_CONFIG_VALUE_0: '*'
+    steps:
+      - &checkout
+        uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the checks compare with the commits of the releases
+          persist-credentials: false
+      - &node
+        uses: actions/setup-node@v4
+        with:
+          node-version: '20'
+      - run: .ci/run
+
+  full:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150 # each job begins with empty caches
+    container: *debian
     strategy:
       fail-fast: false
       matrix:
-        target:
-          - check
-          - test
-          - test-plain
-          - test-newest
-          - test-32
-          - stories
-    steps: &steps
-      - uses: actions/checkout@v6
-        with:
-          fetch-depth: 0 # make check compares with the commits of the releases
-          persist-credentials: false
-      - uses: actions/setup-go@v6
-        with:
-          go-version: '1.26' # the newest patch; go.mod names the first one, whose known faults make vuln would report
-          check-latest: true
-      - run: sudo make packages ONLY=base
-      # Tests need root for network namespaces and mounts. PATH has Go, and HOME has Go's caches.
-      - run: sudo env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
+        part: [aged, backup, board, broken, broken-chaos, chaos, console, disaster, etcd-common, etcd-ctl, etcd-e2e,
+          fuzz, hosts, install, k3s, kube, measurements, memory-128, memory-256, memory-64, mutants, node, platforms,
+          race, release, released, reproducible-32, reproducible-64, rotations, scenarios, side, sites, stories, unit]
+    steps:
+      - *checkout
+      - *node
+      - uses: mamba-org/setup-micromamba@v2
+      - run: .ci/run full ${{ matrix.part }}
 
+  # Longer searches than the full tier has, with other seeds each night.
   night:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -55,17 +70,24 @@ jobs:
         target:
           - fuzz MINUTES=180
           - sweep SEED=${{ github.run_number }}
-          - sim-broken
-          - damage-broken
-          - chaos-broken
           - mutants SEED=${{ github.run_number }}
-          - chaos MINUTES=120 SEED=${{ github.run_number }}000 # other seeds each night
+          - chaos MINUTES=120 SEED=${{ github.run_number }}000
           - vuln
-    steps: *steps
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: '1.26' # the newest patch; go.mod names the first one, whose known faults make vuln would report
+          check-latest: true
+      - run: sudo make packages ONLY=base
+      # Tests need root for network namespaces and mounts. PATH has Go, and HOME has Go's caches.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
 
   release:
     if: github.event_name == 'push' && github.ref_type == 'tag'
-    needs: quick
+    needs: [first, full]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

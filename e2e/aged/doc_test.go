@@ -7,7 +7,7 @@
 //	make aged                    200 MB of objects, and a whole week of backup
 //	make aged MB=2000            needs 25 GB of disk space
 //	make aged RUN=Cluster        only some jobs
-//	make aged MB=20 SEGMENTS=700 as .ci/run does
+//	make aged MB=20 SEGMENTS=700 as .ci/run full aged does
 //
 // The table at the end has the time of each job, and the longest time in which its terminal showed nothing new.
 // The data is generated once, and kept in .cache/aged.

@@ -15,13 +15,13 @@ type setUp struct {
 	machines int
 	build    func(*site)
 	finding  string // doctor must warn with this ID; empty for a good set-up, which must get no warning
-	inCI     bool   // the others need E2E_LONG
+	isShort  bool   // the others need E2E_LONG
 }
 
 const forceMemory = "INSTALL_LIMPET_FORCE_MEMORY=true"
 
 var setUps = []setUp{
-	{name: "backup on a NAS", machines: 1, inCI: true, build: func(s *site) { s.alone(toNAS) }},
+	{name: "backup on a NAS", machines: 1, isShort: true, build: func(s *site) { s.alone(toNAS) }},
 	{name: "backup enable", machines: 1, build: func(s *site) {
 		s.alone("")
 		s.first().Start("enable", "limpet backup enable --key-out /root/key "+backupFolder).MustSucceed()
@@ -46,7 +46,7 @@ var setUps = []setUp{
 		s.first().Must("mount -t tmpfs none /srv")
 		s.alone(toNAS+" --wal-dir /srv/log", forceMemory)
 	}},
-	{name: "root made read-only", machines: 1, finding: "unsafe-mount", inCI: true, build: func(s *site) {
+	{name: "root made read-only", machines: 1, finding: "unsafe-mount", isShort: true, build: func(s *site) {
 		s.alone(toNAS)
 		s.first().Write(readOnlyRootFile, "", 0o644)
 		reboot(s.first())
@@ -121,7 +121,7 @@ const anyVerdict = "*"
 func TestHealthyMeansSafe(t *testing.T) {
 	t.Parallel()
 	for _, u := range setUps {
-		if !u.inCI && os.Getenv("E2E_LONG") == "" {
+		if !u.isShort && os.Getenv("E2E_LONG") == "" {
 			continue
 		}
 		t.Run(u.name, func(t *testing.T) {

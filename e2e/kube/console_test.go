@@ -31,7 +31,7 @@ const shop = "shop"
 // A cluster is healthy only with its data on a disk, and its backup on another one or in a bucket.
 const diskFolder = "/var/tmp"
 
-// crashLine matches the lines after which .ci/run gives a test no second try.
+// crashLine matches the lines with which a member reports a crash or a data race.
 var crashLine = regexp.MustCompile(`^panic: |^fatal error: |DATA RACE|panic serving `)
 
 // TestConsole runs the scripts of the folder browser, which use the console in Chromium, on three members under

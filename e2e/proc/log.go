@@ -84,8 +84,7 @@ func (l *Log) Tail(n int) string {
 var crashLine = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE).*|panic serving .*`)
 
 // CheckCrashes fails the test if the output of a program reports a panic, a fatal error or a data race, also if the
-// program was started again. .ci/run gives no second try to such a test. The crashes of etcd and its tools are only
-// logged, since some tests provoke them.
+// program was started again. The crashes of etcd and its tools are only logged, since some tests provoke them.
 func CheckCrashes(t testing.TB, program, output string) {
 	t.Helper()
 	report := t.Errorf

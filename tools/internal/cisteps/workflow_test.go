@@ -10,7 +10,7 @@ import (
 var (
 	workflowStep = regexp.MustCompile(`(?m)^[ -]*(run|uses): (.*)$`)
 	makeCommand  = regexp.MustCompile(`^(?:sudo (?:env(?: "\w+=\$\w+")+ )?)?make ([^;&|]+)$`)
-	setupAction  = regexp.MustCompile(`^actions/(checkout|setup-go|upload-artifact)@`)
+	setupAction  = regexp.MustCompile(`^(actions/(checkout|setup-\w+|upload-artifact)|mamba-org/setup-micromamba)@`)
 	matrixList   = regexp.MustCompile(`(?m)^ +target:\n((?: +- .*\n)+)`)
 	matrixItem   = regexp.MustCompile(`(?m)^ +- (.*)$`)
 	makeVariable = regexp.MustCompile(`\b([A-Z]+)=`)
@@ -27,12 +27,15 @@ func readFromRoot(t *testing.T, name string) string {
 }
 
 // makeCalls returns the arguments of each call of make in a workflow. Any other step fails the test, unless it checks
-// out the source, sets up Go or keeps a result.
+// out the source, sets up a tool, runs a tier or keeps a result.
 func makeCalls(t *testing.T, workflow string) []string {
 	t.Helper()
 	var calls []string
 	for _, step := range workflowStep.FindAllStringSubmatch(workflow, -1) {
 		if step[1] == "uses" && setupAction.MatchString(step[2]) {
+			continue
+		}
+		if step[2] == ".ci/run" || step[2] == ".ci/run full ${{ matrix.part }}" {
 			continue
 		}
 		command := makeCommand.FindStringSubmatch(step[2])

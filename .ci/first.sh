@@ -1,0 +1,65 @@
+# shellcheck shell=bash
+# The first tier: the linters, the unit tests, and one test of each real part. On two cores, it may take 45 minutes,
+# or 75 with empty caches. An end-to-end test that is not named here runs only in the full tier.
+
+first_tier() {
+	# Most faults show here, in go vet or in go test ./..., so the long steps wait for this one.
+	tests quick make quick
+	stop_if_red
+
+	# shellcheck disable=SC2046 # one word for each release
+	build_programs etcd etcdctl etcdutl k3s kine kube-apiserver kube-controller-manager kubectl versitygw $(releases)
+	# make check and the tests use these packages at the same time, so neither of them may have to install them.
+	must npm sh -c 'sh e2e/conformance/node/install.sh && sh e2e/kube/browser/install.sh'
+	must compile make compile-tests
+	stop_if_red
+
+	# make check has no time limits, and uses the processors while tests wait. staticcheck has a large heap.
+	must check env GOGC=200 nice -n 19 make check &
+	local linters=$!
+
+	# Linux may give each service of a booted machine the same share of the processors as this whole script.
+	# Other tests would starve beside the machines.
+	first_machines
+
+	# The unit tests mostly compute, and the end-to-end tests mostly wait.
+	first_unit &
+	local unit=$!
+	first_end_to_end
+
+	wait "$unit" || red unit 'FAIL: the unit tests have not run to their end'
+	wait "$linters" || red check 'FAIL: the linters have not run to their end'
+}
+
+first_machines() {
+	tests install only e2e/install -parallel=3 \
+		TestNewMachine TestThreeMachines TestUpgrade TestInterruptedUpgrade TestPackage TestOpenRC TestWitness \
+		TestNewCard TestK3sMovesFromSQLite TestK3sMovesFromEtcd TestK3sDisaster/1
+}
+
+first_unit() {
+	tests race make test-race-short
+	LIMPET_LONG_TESTS=1 tests stories only internal/testbed/stories -seeds=20 -owner-seeds=2 \
+		TestStories TestOwnerErrs TestInnocentOwner TestLastingTrouble/full_member
+	tests damage make damage ONE_IN=20
+	tests no-root make test-without-root
+}
+
+first_end_to_end() {
+	tests released only e2e/released \
+		TestOneMember TestThreeRolling TestWitnessFolder TestBackupOfARelease TestEncryptedBackupOfARelease \
+		TestEncryptedSnapshotOfARelease TestChecksumsOfARelease TestBackupEntryOfARelease TestSubfoldersOfARelease \
+		TestCompressedLogOfARelease TestLabelsOfARelease TestSharedBackupOfARelease TestRetiredValuesOfARelease \
+		TestAncestorsOfARelease
+	tests side only e2e TestSideBySide/seed=1 TestAuthSideBySide/seed=1 TestCrash
+	E2E_SEED=1 tests chaos only e2e/chaos TestChaos
+	tests guides go test -C e2e -timeout 30m ./guide
+	tests kube only e2e/kube TestDeploymentIsScaledRolledAndCollected
+	tests browser only e2e/kube TestConsole/cluster
+	tests memory only e2e/memory TestLargePutsAtOnce
+	tests s3 only e2e/s3 TestCommands
+	tests clients only e2e/conformance TestEtcdClientNode TestEtcdClientPython
+	tests monitoring make e2e-monitoring
+	tests k3sconfig make e2e-k3sconfig
+	tests tools make test-tools
+}

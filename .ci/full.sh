@@ -1,0 +1,161 @@
+# shellcheck shell=bash
+# The full tier: all tests, at their long sizes. Each function part_NAME is a part, and may take an hour on two cores.
+# A new part also needs an entry in CONTRIBUTING.md and in the workflow.
+#
+# If parts share a package, one of them runs all tests that the others do not select. So a new test needs no entry here.
+
+# long NAME DIRECTORY ARGUMENT... is a step that runs go test with the long end-to-end tests.
+long() { E2E_LONG=1 E2E_REFERENCE=1 tests "$1" go test -C "$2" -timeout 90m "${@:3}"; }
+
+# Unit tests and simulations.
+
+part_unit() {
+	# shellcheck disable=SC2046 # one word for each package
+	LIMPET_LONG_TESTS=1 long unit . $(go list ./... | grep -v '/testbed/stories$')
+	tests newest-go make test-newest
+	long bench bench -skip "$measurements" ./...
+}
+
+part_race() { tests race make test; }
+
+part_platforms() {
+	must darwin make check-darwin
+	must arm64 env GOARCH=arm64 go build -o /dev/null .
+	tests 32-bits make test-32
+}
+
+part_stories() {
+	tests stories make stories
+	tests damage make damage
+	tests sweep make sweep ONE_IN=20
+}
+
+part_fuzz() { must fuzz make fuzz MINUTES=30; }
+
+# The tests must find faults that were planted.
+
+part_mutants() { must mutants make mutants; }
+
+part_broken() {
+	tests stories make sim-broken
+	tests damage make damage-broken
+}
+
+part_broken-chaos() { tests chaos make chaos-broken; }
+
+# Members as processes.
+
+# This part also has each package of the module e2e that no other part has.
+part_side() {
+	local elsewhere='/e2e/((backup|install|internal/board|memory|mounts|move|node|released?|suites)$|(chaos|hosts)(/|$))'
+	build_programs etcd etcdctl etcdutl etcd-3.5 etcdctl-3.5
+	# shellcheck disable=SC2046 # one word for each package
+	long side e2e -p 2 -parallel 2 $(go list -C e2e ./... | grep -vE "$elsewhere")
+	long conformance e2e/conformance ./...
+	long monitoring e2e/monitoring ./...
+}
+
+part_released() {
+	# shellcheck disable=SC2046 # one word for each release
+	build_programs etcd kine versitygw $(releases)
+	long released e2e -parallel 2 ./released
+}
+
+part_backup() {
+	must postgresql env E2E_LONG=1 bash .ci/packages.sh
+	build_programs etcd etcdutl etcd-3.5 kine versitygw
+	long backup e2e -p 1 -parallel 2 ./backup ./mounts ./move
+	long s3 e2e/s3 ./...
+}
+
+part_chaos() {
+	build_programs
+	long chaos e2e -parallel 6 -skip '^TestBrokenBuilds$' ./chaos/...
+}
+
+part_hosts() {
+	local traefik=$PWD/.cache/traefik # Debian has no package of it
+	[ -x "$traefik/bin/traefik" ] ||
+		must traefik micromamba create --quiet --yes --prefix "$traefik" --override-channels --channel conda-forge traefik
+	build_programs helm
+	# shellcheck disable=SC2046 # one word for each package
+	PATH=$PATH:$traefik/bin long hosts e2e -p 1 -parallel 2 $(go list -C e2e ./hosts/... | grep -v '/scenario$')
+}
+
+part_scenarios() {
+	build_programs etcd
+	long scenarios e2e -parallel 2 ./hosts/scenario
+}
+
+memory() {
+	build_programs
+	long memory e2e "$@" ./memory
+}
+part_memory-64() { memory -skip '/^(128|256)MiB$'; }
+part_memory-128() { memory -run '/^128MiB$'; }
+part_memory-256() { memory -run '/^256MiB$'; }
+
+part_aged() {
+	build_programs
+	tests aged make aged MB=20 SEGMENTS=700
+}
+
+part_etcd-common() { long suites e2e -run '^TestEtcds$/^common$' ./suites; }
+part_etcd-ctl() { long suites e2e -run '^TestEtcds$/^e2e$/^TestCtl' ./suites; }
+part_etcd-e2e() { long suites e2e -skip '^TestEtcds$/^common$|^TestEtcds$/^e2e$/^TestCtl' ./suites; }
+
+# Kubernetes.
+
+part_kube() {
+	build_programs etcd etcdutl helm kine kube-apiserver kube-controller-manager kubectl
+	E2E_MINUTES=10 long kube e2e/kube -parallel 4 -skip '^TestConsole$' ./...
+	long helm e2e/helm ./...
+}
+
+part_console() {
+	build_programs kube-apiserver kube-controller-manager kubectl versitygw
+	tests browser make e2e-browser
+}
+
+part_node() {
+	must lists apt-get update -qq
+	build_programs helm
+	tests node make e2e-node
+}
+
+# Booted machines.
+
+machines() {
+	build_programs etcd k3s kine kube-apiserver kubectl versitygw
+	long install e2e -parallel 3 "$@" ./install
+}
+part_install() { machines -skip '^Test(K3s|Failover|Healthy|ManySites)'; }
+part_sites() { machines -run '^Test(Failover|Healthy|ManySites)'; }
+part_disaster() { machines -run '^TestK3sDisaster' -skip '^TestK3sDisasterAcross'; }
+part_rotations() { machines -run '^TestK3sDisasterAcross'; }
+
+part_k3s() {
+	machines -run '^TestK3s' -skip '^TestK3sDisaster'
+	long k3sconfig e2e/k3sconfig ./...
+}
+
+part_board() { tests board make e2e-board CUTS=70; }
+
+# The files of a release. TestReproducible compiles each architecture twice, without a cache.
+
+part_release() { long release e2e -parallel 2 -skip '^TestReproducible$' ./release; }
+part_reproducible-64() { E2E_ARCH=amd64,arm64,riscv64 tests release make release-check; }
+part_reproducible-32() { E2E_ARCH=armv5,armv6,armv7,mips,mipsle tests release make release-check; }
+
+# These tests measure, so they need an idle machine.
+measurements='^Test(BackupCost|BesideRelease|WearAtDevice|WitnessCost|WitnessLine)$'
+
+part_measurements() {
+	local -x RELEASE_BIN LITESTREAM_BIN=$PWD/.cache/bin/litestream WEAR_MINUTES=2 WITNESS_MINUTES=2
+	must litestream go build -C bench/litestream -o "$LITESTREAM_BIN" github.com/benbjohnson/litestream/cmd/litestream
+	build_programs etcd kine
+	RELEASE_BIN=$(go run -C e2e/programs ./build "$(releases | tail -n 1)")
+
+	long measurements bench -run "$measurements" -skip '^TestWitness' .
+	long witness bench -exec 'env -u GOGC unshare --net' -run '^TestWitness' .
+}
