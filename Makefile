@@ -115,9 +115,7 @@ test-without-root:
 # .ci/run compiles first, so that the compiler does not take the processors from tests that have time limits.
 compile-tests:
 	CGO_ENABLED=1 $(GO) list -export -deps -test $(RACE) ./... >/dev/null
-	for module in e2e e2e/conformance e2e/kube e2e/monitoring; do \
-		$(GO) list -C $$module -export -deps -test ./... >/dev/null || exit 1; \
-	done
+	$(GO) list -C e2e -export -deps -test ./... >/dev/null
 
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
@@ -146,7 +144,8 @@ size: ## writes the current figures to SIZE.txt
 e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
 e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE '/(install$$|node$$|memory$$|chaos)')
+	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE \
+		'e2e/(aged|chaos|conformance|helm|install|kube|memory|monitoring|node|s3)(/|$$)')
 
 e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...

@@ -47,12 +47,12 @@ part_broken-chaos() { tests chaos make chaos-broken; }
 
 # This part also has each package of the module e2e that no other part has.
 part_side() {
-	local elsewhere='/e2e/((backup|install|internal/board|memory|mounts|move|node|released?|suites)$|(chaos|hosts)(/|$))'
+	local packages='aged|backup|install|internal/board|memory|mounts|move|node|released?|suites'
+	local trees='chaos|helm|hosts|kube|s3'
+	local elsewhere="/e2e/(($packages)\$|($trees)(/|\$))"
 	build_programs etcd etcdctl etcdutl etcd-3.5 etcdctl-3.5
 	# shellcheck disable=SC2046 # one word for each package
 	long side e2e -p 2 -parallel 2 $(go list -C e2e ./... | grep -vE "$elsewhere")
-	long conformance e2e/conformance ./...
-	long monitoring e2e/monitoring ./...
 }
 
 part_released() {

@@ -121,8 +121,8 @@ func (b *bench) withHeldRenewals(ctx context.Context, r *row, s *side) *side {
 	return s.withArgs("--hold-renewals=900ms")
 }
 
-// newEtcd builds etcd and etcdctl with the settings of their releases: without cgo, trimmed and stripped. This module
-// has limpet's newer libraries, so they are built in that of the end-to-end tests.
+// newEtcd builds etcd and etcdctl with the settings of their releases: without cgo, trimmed and stripped. The module
+// of the end-to-end tests has their versions. Libraries that limpet also uses, such as gRPC, have limpet's version.
 func newEtcd(ctx context.Context, binDir string) (*side, error) {
 	ctl := filepath.Join(binDir, "etcdctl")
 	s := &side{name: "etcd", bin: filepath.Join(binDir, "etcd"), toolBins: []string{ctl}, args: etcdFlags,

@@ -1,7 +1,5 @@
 // Package certtest answers: which certificates does a test need? It writes the files of CAs, valid and invalid
 // certificates, and revocation lists.
-//
-// e2e/internal/certtest is a link to this file, so it may import only the standard library.
 package certtest
 
 import (

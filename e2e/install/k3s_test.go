@@ -19,7 +19,7 @@ import (
 // then the newest one.
 func TestK3s(t *testing.T) {
 	t.Parallel()
-	oldest, newest := k3sClient(t, "oldest.mod"), k3sClient(t, "go.mod")
+	oldest, newest := k3sClient(t, "oldest.mod"), k3sClient(t, "../go.mod")
 	_, all, _ := installThree(t)
 	m := all[1]
 	var endpoints []string
@@ -62,7 +62,7 @@ exec /root/k3s "$(setting endpoint)" secret
 // k3s's client must work after each of its restarts and at the end, and the warnings must say when it cannot.
 func TestK3sFollowsSecurityGuide(t *testing.T) {
 	t.Parallel()
-	client := k3sClient(t, "go.mod")
+	client := k3sClient(t, "../go.mod")
 	blocks, err := guide.Blocks(filepath.Join(docs, "security.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func TestK3sFollowsSecurityGuide(t *testing.T) {
 	}
 }
 
-// k3sClient compiles the client with the module versions in a file next to its go.mod, and returns the
+// k3sClient compiles the client with the module versions in a file, whose path is relative to e2e/k3s. It returns the
 // program.
 func k3sClient(t *testing.T, versions string) string {
 	t.Helper()

@@ -1,4 +1,4 @@
-module limpet/e2e/k3s
+module limpet/e2e
 
 go 1.26.5
 

@@ -1,4 +1,4 @@
-// A module of its own, because k3s would change the versions of the modules that e2e/k3s builds kine with.
+// A module of its own, because k3s needs older versions of Kubernetes, etcd and kine than e2e has.
 module limpet/e2e/k3sconfig
 
 go 1.26.7

@@ -37,7 +37,4 @@
 //	LIMPET_E2E_PODS        how many Pods are created (2000)
 //	LIMPET_E2E_EVENTS      how many Events are left to expire (1500)
 //	LIMPET_E2E_KILLS       how often the store is killed (5)
-//
-// This is a separate module, so that Kubernetes is built with the dependencies of its release. That is also
-// why it has its own code for processes. The module above tests the store without Kubernetes.
 package kube

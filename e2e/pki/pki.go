@@ -7,7 +7,7 @@ package pki
 import (
 	"testing"
 
-	"limpet/e2e/internal/certtest"
+	"limpet/certs/certtest"
 )
 
 // Usages of certificates.

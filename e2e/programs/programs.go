@@ -33,6 +33,9 @@ type source struct {
 	flags  []string
 }
 
+// etcdFlags set the version of etcd's server. Otherwise it reports the newer version of its api module.
+var etcdFlags = []string{"-ldflags", "-X go.etcd.io/etcd/api/v3/version.Version=3.7.3"}
+
 // kubeFlags set the version in Kubernetes' programs, because Go modules do not contain it, and clients parse
 // it.
 var kubeFlags = []string{"-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.2"}
@@ -45,18 +48,18 @@ var k3sFlags = []string{
 }
 
 var sources = map[string]source{
-	"etcd":                    {module: "e2e", pkg: "go.etcd.io/etcd/server/v3"},
-	"etcdutl":                 {module: "e2e", pkg: "go.etcd.io/etcd/etcdutl/v3"},
+	"etcd":                    {module: "e2e", pkg: "go.etcd.io/etcd/server/v3", flags: etcdFlags},
+	"etcdutl":                 {module: "e2e", pkg: "go.etcd.io/etcd/etcdutl/v3", flags: etcdFlags},
 	"etcdctl":                 {module: ".", pkg: "go.etcd.io/etcd/etcdctl/v3"}, // the release that limpet contains
 	"etcd-3.5":                {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/server/v3"},
 	"etcdctl-3.5":             {module: "e2e/etcd35", pkg: "go.etcd.io/etcd/etcdctl/v3"},
-	"helm":                    {module: "e2e/helm", pkg: "helm.sh/helm/v4/cmd/helm"},
+	"helm":                    {module: "e2e", pkg: "helm.sh/helm/v4/cmd/helm"},
 	"k3s":                     {module: "e2e/k3sconfig", pkg: "./k3s", flags: k3sFlags}, // the stand-in
-	"kine":                    {module: "e2e/k3s", pkg: "github.com/k3s-io/kine"},       // without cgo
-	"kube-apiserver":          {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-apiserver", flags: kubeFlags},
-	"kube-controller-manager": {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kube-controller-manager", flags: kubeFlags},
-	"kubectl":                 {module: "e2e/kube", pkg: "k8s.io/kubernetes/cmd/kubectl", flags: kubeFlags},
-	"versitygw":               {module: "e2e/s3", pkg: "github.com/versity/versitygw/cmd/versitygw"},
+	"kine":                    {module: "e2e", pkg: "github.com/k3s-io/kine"},           // without cgo
+	"kube-apiserver":          {module: "e2e", pkg: "k8s.io/kubernetes/cmd/kube-apiserver", flags: kubeFlags},
+	"kube-controller-manager": {module: "e2e", pkg: "k8s.io/kubernetes/cmd/kube-controller-manager", flags: kubeFlags},
+	"kubectl":                 {module: "e2e", pkg: "k8s.io/kubernetes/cmd/kubectl", flags: kubeFlags},
+	"versitygw":               {module: "e2e", pkg: "github.com/versity/versitygw/cmd/versitygw"},
 }
 
 // hashDigits is the length of the hash at the end of a cached program's folder name.

@@ -36,11 +36,6 @@ func TestSchemaIsCurrent(t *testing.T) {
 	if string(committed) != generate() {
 		t.Error("kubeobject/schema.txt is out of date: run go generate ./kubeobject")
 	}
-	kubeModule, err := os.ReadFile("../../kube/go.mod")
-	check(t, err)
-	if version := apiModule("Version"); !strings.Contains(string(kubeModule), "k8s.io/api "+version+"\n") {
-		t.Errorf("go.mod has k8s.io/api %s, want the version of e2e/kube", version)
-	}
 }
 
 func TestRandomObjects(t *testing.T) {

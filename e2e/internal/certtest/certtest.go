@@ -1,1 +1,0 @@
-../../../certs/certtest/certtest.go
