@@ -5,14 +5,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -21,6 +18,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"limpet/e2e/proc"
 	"limpet/e2e/programs"
 )
 
@@ -121,51 +119,22 @@ func (l *scrapedMetrics) addScrape(t *testing.T, instance string, page []byte) {
 	}
 }
 
-// freeAddrs returns n addresses that are not in use. Their ports are below those that the kernel uses for
-// outgoing connections.
+// freeAddrs returns n addresses that are not in use.
 func freeAddrs(t *testing.T, n int) []string {
 	t.Helper()
-	var out []string
-	for port := 20000 + os.Getpid()%5000*2; len(out) < n; port++ {
-		if port > 32700 {
-			t.Fatal("no free ports")
-		}
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
-		l, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		if err := l.Close(); err != nil {
-			t.Fatal(err)
-		}
-		out = append(out, addr)
+	addrs := make([]string, n)
+	for i := range addrs {
+		addrs[i] = proc.FreeAddr(t)
 	}
-	return out
+	return addrs
 }
 
 // run starts a program that ends with the test.
-func run(t *testing.T, path string, args ...string) *os.Process {
+func run(t *testing.T, path string, args ...string) *proc.Process {
 	t.Helper()
-	var log bytes.Buffer
-	cmd := exec.Command(path, args...)
-	cmd.Stdout, cmd.Stderr = &log, &log
-	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "LIMPET_") && !strings.HasPrefix(kv, "ETCD_") {
-			cmd.Env = append(cmd.Env, kv)
-		}
-	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s\n%s", cmd, log.Bytes()[max(0, log.Len()-2000):])
-		}
-	})
-	return cmd.Process
+	p := proc.NewProcess(t, strings.Join(args, " "), path)
+	p.Launch(args...)
+	return p
 }
 
 // waitPage repeats a request until the status is 200 and the body matches the pattern.

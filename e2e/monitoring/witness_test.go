@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 
+	"limpet/e2e/proc"
 	"limpet/e2e/programs"
 )
 
@@ -26,7 +27,7 @@ type twoBoards struct {
 	t              *testing.T
 	bin, tokenFile string
 	clients, peers []string
-	boards         []*os.Process // nil for one that was killed
+	boards         []*proc.Process // nil for one that was killed
 }
 
 func startTwoBoards(t *testing.T) *twoBoards {
@@ -60,7 +61,7 @@ func writeSecret(t *testing.T, text string) string {
 	return path
 }
 
-func (c *twoBoards) startWitness() *os.Process {
+func (c *twoBoards) startWitness() *proc.Process {
 	c.t.Helper()
 	invite, err := exec.Command(c.bin, "witness", "invite", "--token-file", c.tokenFile, "--boards", strings.Join(c.peers, ",")).Output()
 	if err != nil {
@@ -132,9 +133,7 @@ func TestWithWitness(t *testing.T) {
 		}
 	}
 
-	if err := c.boards[1].Kill(); err != nil {
-		t.Fatal(err)
-	}
+	c.boards[1].Kill()
 	c.boards[1] = nil
 	waitPage(t, "http://"+c.clients[0]+"/readyz", "")
 	c.waitAlerts("a board is lost", "LimpetMemberDown", "LimpetPeerCutOff")
@@ -143,9 +142,7 @@ func TestWithWitness(t *testing.T) {
 	c.write(15)
 	c.waitAlerts("the log has passed its bound", "LimpetMemberDown", "LimpetPeerCutOff", "LimpetOnlyCompleteCopy")
 
-	if err := witness.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	witness.Kill()
 	c.waitAlerts("the witness is lost, too", "LimpetMemberDown", "LimpetPeerCutOff", "LimpetOnlyCompleteCopy",
 		"LimpetWitnessAway", "LimpetNoLeader", "LimpetQuorumLost")
 }

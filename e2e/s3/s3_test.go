@@ -164,7 +164,7 @@ func TestSchedule(t *testing.T) {
 	if names := listSnapshots(t, s.flags()...); len(names) != 1 || !strings.HasPrefix(names[0], "scheduled-board-") || !strings.HasSuffix(names[0], ".zst") {
 		t.Errorf("the bucket has %v, want one", names)
 	}
-	s.server.kill()
+	s.server.Kill()
 	m.ctl(t, "put", "k", "while the store is away")
 	eventuallyScheduled(t, "a snapshot in the folder, and failures counted", func() bool {
 		out, err := limpet(t, "snapshot", "status", "--dir", folder, "latest")
@@ -175,9 +175,9 @@ func TestSchedule(t *testing.T) {
 		out, err := limpet(t, slices.Concat([]string{"snapshot", "status"}, s.flags(), []string{"latest"})...)
 		return err == nil && strings.Contains(out, "revision    4\n")
 	})
-	log, err := os.ReadFile(m.log)
-	if err != nil || strings.Contains(string(log), secretKey) || !strings.Contains(string(log), "the scheduled snapshot failed") {
-		t.Errorf("the log contains the secret, or does not mention the failure: %v\n%s", err, log)
+	log := m.Log.Text()
+	if strings.Contains(log, secretKey) || !strings.Contains(log, "the scheduled snapshot failed") {
+		t.Errorf("the log contains the secret, or does not mention the failure:\n%s", log)
 	}
 }
 

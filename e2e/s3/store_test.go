@@ -15,7 +15,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,8 +23,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"limpet/e2e/programs"
-	"limpet/e2e/programs/port"
+	"limpet/e2e/proc"
 )
 
 const (
@@ -34,25 +32,6 @@ const (
 	bucket      = "boards"
 	waitTimeout = 60 * time.Second
 )
-
-func program(t *testing.T, name string) string {
-	t.Helper()
-	path, err := programs.Path(t.Context(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// freeAddr returns an address on this machine that is not in use.
-func freeAddr(t *testing.T) string {
-	t.Helper()
-	p, err := port.Free()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p))
-}
 
 // eventually waits until cond returns true. what describes the condition.
 func eventually(t *testing.T, what string, cond func() bool) {
@@ -79,51 +58,15 @@ func waitFor(t *testing.T, patience time.Duration, what string, cond func() bool
 	}
 }
 
-// cleanEnv returns the environment without variables that configure limpet or the tests.
-func cleanEnv() []string {
-	return slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "LIMPET_") })
-}
-
-// process is a running program that ends with the test.
-type process struct {
-	*exec.Cmd
-	ended chan struct{}
-	log   string // the file with its output
-}
-
-func startProcess(t *testing.T, name, path string, args ...string) *process {
+// startProcess starts a program that ends with the test.
+func startProcess(t *testing.T, kind proc.Kind, args ...string) *proc.Process {
 	t.Helper()
-	log, err := os.CreateTemp(t.TempDir(), name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p := &process{exec.Command(path, args...), make(chan struct{}), log.Name()}
-	p.Stdout, p.Stderr, p.Env = log, log, cleanEnv()
+	p := proc.NewProcess(t, string(kind), proc.Binary(t, kind))
 	if slices.Contains(args, "--s3-bucket") {
-		p.Env = append(p.Env, "LIMPET_S3_SECRET_KEY="+secretKey)
+		p.Env = []string{"LIMPET_S3_SECRET_KEY=" + secretKey}
 	}
-	if err := p.Start(); err != nil {
-		t.Fatal(err)
-	}
-	// It returns when the process ends.
-	go func() {
-		_ = p.Wait()
-		_ = log.Close()
-		close(p.ended)
-	}()
-	t.Cleanup(func() {
-		p.kill()
-		if t.Failed() {
-			text, _ := os.ReadFile(p.log)
-			t.Logf("output of %s:\n%s", name, text[max(0, len(text)-4000):])
-		}
-	})
+	p.Launch(args...)
 	return p
-}
-
-func (p *process) kill() {
-	_ = p.Process.Kill()
-	<-p.ended
 }
 
 // testStore is a real S3 server with one bucket, and a proxy to it.
@@ -131,7 +74,7 @@ type testStore struct {
 	*proxy
 	t       *testing.T
 	address string // of the server itself, not of the proxy
-	server  *process
+	server  *proc.Process
 	args    []string
 	client  *minio.Client
 }
@@ -139,7 +82,7 @@ type testStore struct {
 // newStore starts a store, with more flags for its backend.
 func newStore(t *testing.T, flags ...string) *testStore {
 	t.Helper()
-	s := &testStore{t: t, address: freeAddr(t)}
+	s := &testStore{t: t, address: proc.FreeAddr(t)}
 	meta := t.TempDir()
 	s.args = []string{"--quiet", "--access", accessKey, "--secret", secretKey, "--port", s.address, "posix", "--sidecar", meta}
 	s.args = slices.Concat(s.args, flags, []string{t.TempDir()})
@@ -155,7 +98,7 @@ func newStore(t *testing.T, flags ...string) *testStore {
 }
 
 func (s *testStore) start() {
-	s.server = startProcess(s.t, "versitygw", program(s.t, "versitygw"), s.args...)
+	s.server = startProcess(s.t, "versitygw", s.args...)
 }
 
 // objects returns the names of the objects in the bucket, and those of incomplete uploads.
@@ -268,15 +211,20 @@ func (s *testStore) flags() []string {
 // limpet runs a command with the bucket's secret in its environment.
 func limpet(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, program(t, "limpet"), args...)
-	cmd.Env = append(cleanEnv(), "LIMPET_S3_SECRET_KEY="+secretKey)
-	out, err := cmd.CombinedOutput()
-	if strings.Contains(string(out), secretKey) {
+	result := proc.Command{
+		Path: proc.Binary(t, proc.Limpet), Args: args, Limit: waitTimeout,
+		Env:   []string{"LIMPET_S3_SECRET_KEY=" + secretKey},
+		Setup: func(cmd *exec.Cmd) { cmd.Stdout = cmd.Stderr },
+	}.Run(t)
+	out := result.Stderr
+
+	if strings.Contains(out, secretKey) {
 		t.Errorf("limpet %v prints the secret:\n%s", args, out)
 	}
-	return string(out), err
+	if result.Code != 0 {
+		return out, fmt.Errorf("exit status %d", result.Code)
+	}
+	return out, nil
 }
 
 func mustSucceed(t *testing.T, args ...string) string {
@@ -290,16 +238,16 @@ func mustSucceed(t *testing.T, args ...string) string {
 
 // member is a running member of limpet.
 type member struct {
-	*process
+	*proc.Process
 	addr, dir string
 }
 
 func startMember(t *testing.T, dir string, flags ...string) *member {
 	t.Helper()
-	m := &member{addr: freeAddr(t), dir: dir}
-	peers := "http://" + freeAddr(t)
+	m := &member{addr: proc.FreeAddr(t), dir: dir}
+	peers := "http://" + proc.FreeAddr(t)
 	url := "http://" + m.addr
-	m.process = startProcess(t, "limpet", program(t, "limpet"), slices.Concat([]string{
+	m.Process = startProcess(t, proc.Limpet, slices.Concat([]string{
 		"server", "--name", "board", "--data-dir", dir, "--listen-client-urls", url, "--advertise-client-urls", url,
 		"--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers,
 	}, flags)...)
@@ -321,7 +269,8 @@ func (m *member) fill(t *testing.T, mib int) {
 	value := make([]byte, 500<<10)
 	for i := range 2 * mib {
 		_, _ = rand.Read(value)
-		cmd := exec.CommandContext(t.Context(), program(t, "limpet"), "etcdctl", "--endpoints", m.addr, "put", fmt.Sprint("fill", i))
+		cmd := exec.CommandContext(t.Context(), proc.Binary(t, proc.Limpet),
+			"etcdctl", "--endpoints", m.addr, "put", fmt.Sprint("fill", i))
 		cmd.Stdin = strings.NewReader(fmt.Sprintf("%x", value))
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("put: %v\n%s", err, out)
