@@ -128,7 +128,7 @@ rules: ## format, new lines, SIZE.txt
 check: rules ## also vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, apidiff, import table
 	cd tools && $(GO) run ./internal/apicheck
 	GO="$(GO)" sh tools/lint.sh
-	GOARCH=arm GOARM=6 $(GO) build -o /dev/null . # constants must fit into 32 bits
+	$(GO) run -C tools ./internal/typecheck .. linux/arm64 linux/arm darwin/arm64
 	$(GO) mod verify >/dev/null
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product

@@ -21,6 +21,7 @@ part_race() { tests race make test; }
 part_platforms() {
 	must darwin make check-darwin
 	must arm64 env GOARCH=arm64 go build -o /dev/null .
+	must armv6 env GOARCH=arm GOARM=6 go build -o /dev/null .
 	tests 32-bits make test-32
 }
 
