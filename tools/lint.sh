@@ -15,18 +15,20 @@ done
 staticcheck=$("$go" tool -modfile=tools/go.mod -n staticcheck) # builds staticcheck and prints its path
 status=0
 
+# e2e/programs builds the stand-in for k3s with these flags, so the linters compile nothing again.
+standin="-trimpath -tags=standin '-gcflags=all=-N -l -dwarf=false'"
+standin="$standin -gcflags=std=-dwarf=false -gcflags=golang.org/x/crypto/...=-dwarf=false"
+
 for file in $(git ls-files '*go.mod'); do
 	module=$(dirname "$file")
 	[ -n "$(git ls-files "$module/*.go")" ] || continue # a module without Go files only pins versions
 	echo "go vet, staticcheck: $module"
-	(cd "$module" && "$go" vet ./... && "$staticcheck" ./...) || status=1
+	(
+		cd "$module"
+		[ "$module" != e2e/k3sconfig ] || export GOFLAGS="${GOFLAGS:-} $standin"
+		"$go" vet ./... && "$staticcheck" ./...
+	) || status=1
 done
-
-# These flags are those of e2e/programs, which has compiled the imports with them. staticcheck would analyse all
-# imports once more.
-echo 'go vet: the stand-in for k3s'
-"$go" vet -C e2e/k3sconfig -trimpath -tags=standin -gcflags='all=-N -l -dwarf=false' -gcflags=std= \
-	-gcflags=golang.org/x/crypto/...= ./k3s || status=1
 
 echo 'shellcheck: all scripts'
 {

@@ -41,10 +41,10 @@ var etcdFlags = []string{"-ldflags", "-X go.etcd.io/etcd/api/v3/version.Version=
 var kubeFlags = []string{"-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.2"}
 
 // k3sFlags turn optimisation off, which shortens the first build. The standard library is already compiled, and the
-// password hashes need the speed. tools/lint.sh repeats the flags, so that go vet compiles nothing again.
+// password hashes need the speed. tools/lint.sh repeats the flags, so that the linters compile nothing again.
 var k3sFlags = []string{
 	"-trimpath", "-buildvcs=false", "-tags=standin", "-ldflags=-s -w",
-	"-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-gcflags=golang.org/x/crypto/...=",
+	"-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-gcflags=golang.org/x/crypto/...=-dwarf=false",
 }
 
 var sources = map[string]source{
