@@ -38,7 +38,7 @@ export CGO_ENABLED ?= 0
 
 build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
-		$(INLINE) \
+		-gcflags=all=-dwarf=false $(INLINE) \
 		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" $(MAIN)
 
 build-witness: ## the small build, which can only be a witness: ./limpet-witness
@@ -92,7 +92,7 @@ test: test-race test-tools ## unit tests with the race detector, the long ones t
 # ciphers and the model of the witness change no memory that goroutines share.
 NO_RACE := modernc.org/sqlite/lib golang.org/x/crypto/blowfish crypto/ecdh crypto/internal/fips140/edwards25519/... \
 	crypto/internal/fips140/mlkem limpet/raftfsm/witnessmodel
-RACE    := -race $(foreach p,$(NO_RACE),-gcflags=$(p)=-race=false)
+RACE    := -race $(foreach p,$(NO_RACE),'-gcflags=$(p)=-race=false -dwarf=false')
 
 # With the threshold, the detector clears its records of a large allocation in place; mapping them anew costs a fault
 # for each page. The detector also makes pools drop their items, so there is much more garbage to collect. With GOGC,

@@ -3,8 +3,8 @@
 # or 75 with empty caches. An end-to-end test that is not named here runs only in the full tier.
 
 first_tier() {
-	# Most faults show here, in go vet or in go test ./..., so the long steps wait for this one.
-	tests quick make quick
+	# Most faults show in the README's test command, so the long steps wait for it.
+	tests unit go test ./...
 	stop_if_red
 
 	# shellcheck disable=SC2046 # one word for each release
@@ -27,7 +27,7 @@ first_tier() {
 	local unit=$!
 	first_end_to_end
 
-	wait "$unit" || red unit 'FAIL: the unit tests have not run to their end'
+	wait "$unit" || red race 'FAIL: the unit tests have not run to their end'
 	wait "$linters" || red check 'FAIL: the linters have not run to their end'
 }
 
@@ -40,7 +40,7 @@ first_machines() {
 first_unit() {
 	tests race make test-race-short
 	LIMPET_LONG_TESTS=1 tests stories only internal/testbed/stories -seeds=20 -owner-seeds=2 \
-		TestStories TestOwnerErrs TestInnocentOwner TestLastingTrouble/full_member
+		TestStories TestSlowCards TestOwnerErrs TestInnocentOwner TestLastingTrouble/full_member
 	tests damage make damage ONE_IN=20
 	tests no-root make test-without-root
 }
@@ -51,7 +51,7 @@ first_end_to_end() {
 		TestEncryptedSnapshotOfARelease TestChecksumsOfARelease TestBackupEntryOfARelease TestSubfoldersOfARelease \
 		TestCompressedLogOfARelease TestLabelsOfARelease TestSharedBackupOfARelease TestRetiredValuesOfARelease \
 		TestAncestorsOfARelease
-	tests side only e2e TestSideBySide/seed=1 TestAuthSideBySide/seed=1 TestCrash
+	tests side only e2e TestSideBySide/seed=1 TestAuthSideBySide/seed=1 TestCrash TestCostPerOperation
 	E2E_SEED=1 tests chaos only e2e/chaos TestChaos
 	tests guides go test -C e2e -timeout 30m ./guide
 	tests kube only e2e/kube TestDeploymentIsScaledRolledAndCollected
@@ -60,6 +60,5 @@ first_end_to_end() {
 	tests s3 only e2e/s3 TestCommands
 	tests clients only e2e/conformance TestEtcdClientNode TestEtcdClientPython
 	tests monitoring make e2e-monitoring
-	tests k3sconfig make e2e-k3sconfig
 	tests tools make test-tools
 }
