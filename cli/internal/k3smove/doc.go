@@ -1,7 +1,8 @@
 // Package k3smove has limpet k3s setup, which makes the installed member the datastore of the k3s on this machine.
 //
-// plan.go examines the board, steps.go changes it, and undo.go goes back. token.go gives k3s its token, and
-// embeddedetcd.go moves several servers. addnode.go and reset.go have the other commands. Invariants:
+// facts.go reads the board, task.go decides from those facts alone, and plan.go lists the steps. steps.go changes the
+// board, and undo.go goes back. token.go gives k3s its token, and embeddedetcd.go moves several servers. addnode.go
+// and reset.go have the other commands. Invariants:
 //
 //  1. One rename switches k3s to the member: that of its settings, or of the folder of its own etcd. It happens while
 //     k3s is stopped, and after the member serves the copy. So after a power cut, k3s starts on a whole store.

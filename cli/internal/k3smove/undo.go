@@ -136,7 +136,7 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 		forUndo.Done = true
 		return b.writeRecord(&forUndo)
 	}
-	if b.wouldBeginEmpty(context.WithoutCancel(ctx)) {
+	if b.readUndoFacts(context.WithoutCancel(ctx)).wouldBeginEmpty() {
 		return fmt.Errorf("%w. k3s stays set to use limpet; fix the cause, and run the command again", failure)
 	}
 	b.say("That step failed. Rolling back:")
@@ -146,12 +146,48 @@ func (b *board) setUp(ctx context.Context, p plan) error {
 	return fmt.Errorf("%w. k3s was rolled back to its previous datastore and settings", failure)
 }
 
-// wouldBeginEmpty reports whether k3s has data in the member, and had no datastore before.
-func (b *board) wouldBeginEmpty(ctx context.Context) bool {
-	if b.before.From.Kind != "" || b.before.K3sFile != "" || k3s.WithoutOwnFile().Uses(b.member) {
-		return false
+// undoFacts has all that decides whether k3s may go back.
+type undoFacts struct {
+	record
+	hasOldData    bool // From.Path exists, with or without movedSuffix
+	hasEndpoint   bool // the owner's own settings name a datastore
+	leadsToMember bool // that datastore is the member
+	isAlone       bool
+	mayHaveData   func() bool // k3s is installed, and the member may have its objects
+}
+
+func (b *board) readUndoFacts(ctx context.Context) undoFacts {
+	path := b.before.From.Path
+	owners := k3s.WithoutOwnFile()
+	return undoFacts{
+		record: b.before, hasOldData: exists(path) || exists(path+movedSuffix),
+		hasEndpoint: owners.Endpoint != "", leadsToMember: owners.Uses(b.member), isAlone: b.isAlone(),
+		mayHaveData: func() bool { return b.hasK3s && !b.lacksObjects(ctx) },
 	}
-	return b.hasK3s && !b.lacksObjects(ctx)
+}
+
+// wouldBeginEmpty reports whether k3s has data in the member, and had no datastore before.
+func (f undoFacts) wouldBeginEmpty() bool {
+	return f.From.Kind == "" && f.K3sFile == "" && !f.leadsToMember && f.mayHaveData()
+}
+
+// check returns the reason to refuse --undo.
+func (f undoFacts) check() error {
+	isGone := !f.hasOldData
+	if f.From.Kind == k3s.External && f.K3sFile == "" {
+		isGone = !f.hasEndpoint
+	}
+
+	switch {
+	case f.From.Kind != "" && isGone:
+		return fmt.Errorf("%v no longer exists, so k3s would start empty", f.From)
+	case f.wouldBeginEmpty():
+		return errors.New("k3s had no previous datastore, and would start empty; see limpet help k3s-move/go-back")
+	case f.Imported && !f.isAlone:
+		return errors.New("other nodes have joined since the migration; " +
+			"first run limpet k3s setup --undo on the migrated nodes, and uninstall k3s and limpet on the other nodes")
+	}
+	return nil
 }
 
 func (b *board) planUndo(ctx context.Context) (p plan, err error) {
@@ -159,20 +195,11 @@ func (b *board) planUndo(ctx context.Context) (p plan, err error) {
 		return p, errors.New("limpet k3s setup has changed nothing on this machine")
 	}
 	b.before = *b.stored
+	if err := b.readUndoFacts(ctx).check(); err != nil {
+		return p, err
+	}
+
 	from := b.before.From
-	isGone := !exists(from.Path) && !exists(from.Path+movedSuffix)
-	if from.Kind == k3s.External && b.before.K3sFile == "" {
-		isGone = k3s.WithoutOwnFile().Endpoint == ""
-	}
-	switch {
-	case from.Kind != "" && isGone:
-		return p, fmt.Errorf("%v no longer exists, so k3s would start empty", from)
-	case b.wouldBeginEmpty(ctx):
-		return p, errors.New("k3s had no previous datastore, and would start empty; see limpet help k3s-move/go-back")
-	case b.before.Imported && !b.isAlone():
-		return p, errors.New("other nodes have joined since the migration; " +
-			"first run limpet k3s setup --undo on the migrated nodes, and uninstall k3s and limpet on the other nodes")
-	}
 	p = b.wayBack(nil)
 	if from.Kind != "" {
 		p.Found = fmt.Sprintf("k3s is rolled back to %v. All Kubernetes changes since the migration are lost.", from)

@@ -1,0 +1,144 @@
+package k3smove
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+)
+
+// facts has all that the task of a setup depends on.
+type facts struct {
+	from     k3s.Source        // k3s's own data
+	settings map[string]string // the changes that the member needs
+	store    k3s.Datastore     // only for the paths in messages
+
+	noImport  bool
+	isResumed bool
+
+	hasK3s         bool
+	hasRun         bool // k3s has been started on this machine
+	isAgent        bool
+	usesMember     bool
+	hasNoElections bool
+
+	isRunning  bool // this and the next four are about the member
+	isWaiting  bool
+	hasPeers   bool
+	isAlone    bool // with the new settings
+	staysAlone bool // it expects no other members either
+
+	hasBootstrap bool // the member has k3s's bootstrap data
+	hasFinalizer bool
+	isLockedOut  bool
+	hasToken     bool // a known token opens the bootstrap data
+
+	// These can take seconds, so they are read only if a decision needs them.
+	hasLostKey   func() bool
+	lacksObjects func() bool
+	settingsFit  func(single bool) bool
+}
+
+func (b *board) readFacts(ctx context.Context) (*facts, error) {
+	from, err := b.findSource(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cfg := b.member.Config
+	settings, err := k3s.MemberSettings(cfg)
+	if err != nil {
+		return nil, err
+	}
+
+	f := &facts{
+		from: from, settings: settings, store: b.store, noImport: b.c.Bool("no-import"), isResumed: b.isResumed(),
+		hasK3s: b.hasK3s, isAgent: b.store.IsAgent(), usesMember: b.store.Uses(b.member),
+		hasNoElections: b.store.SingleServer(),
+		isRunning:      b.member.Running, hasPeers: len(b.report.Members) > 1, staysAlone: b.isAlone(),
+		lacksObjects: sync.OnceValue(func() bool { return b.lacksObjects(ctx) }),
+		settingsFit:  func(single bool) bool { return b.settingsFit(ctx, single) },
+	}
+
+	if from.Kind != "" && !f.noImport && b.waitsForFounders() && len(cfg.Join) == 0 {
+		// Founders begin empty. So this one begins alone, and the others join it.
+		settings["bootstrap-expect"] = ""
+		settings["expect-witness"] = ""
+		cfg.BootstrapExpect = 0
+	}
+	f.isAlone = b.isAlone()
+	f.isWaiting = b.isWaiting()
+
+	var data k3s.Data
+	if b.hasK3s {
+		data = b.heldData(ctx)
+		runsElsewhere := !f.usesMember && change.IsRunning(ctx, "k3s")
+		f.hasRun = runsElsewhere || exists(b.store.TokenFile())
+	}
+	if b.store.IsLockedOut(k3s.Data{Bootstrap: data.Bootstrap}) && b.checkReady(ctx) != nil {
+		data.Alive = nil // a restore brings the key of the API server back for some seconds
+	}
+
+	token := b.findToken(data)
+	f.hasToken = token != ""
+	f.hasBootstrap = len(data.Bootstrap) > 0
+	f.hasFinalizer = data.HasEtcdFinalizer
+	f.isLockedOut = b.store.IsLockedOut(data)
+	f.hasLostKey = func() bool { return b.store.HasLostKey(ctx, listKeys, data.Bootstrap, token) }
+	return f, nil
+}
+
+// findSource returns where k3s has its data, unless that is the member. It returns an error if that is not certain.
+func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
+	from := b.store.Source(b.member)
+	if err := b.store.CheckOwnFileCounts(); err != nil {
+		return from, err
+	}
+	if b.store.Uses(b.member) && !b.isWaiting() {
+		objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
+		switch {
+		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
+		case err != nil && b.report.Leader != "":
+			return from, fmt.Errorf("limpet is running, but its keys cannot be read: %w. If it requires a password, "+
+				"give k3s a certificate (see limpet help security); otherwise run limpet doctor", err)
+		case err != nil, !b.member.Running && !b.isResumed():
+			return from, errors.New("k3s is set to use limpet's port, but limpet does not answer there; wait, or run " +
+				"limpet doctor. If etcd uses that port, see limpet help k3s-move/other-datastores")
+		case len(objects.Kvs) == 0: // the settings were written without an import
+			if has, _ := b.store.HasObjects(ctx); has {
+				return from, errors.New("k3s uses another local store; see limpet help k3s-move/other-datastores")
+			}
+			from = k3s.WithoutOwnFile().LeftBehind(b.member)
+		}
+		if from.Kind != "" && k3s.WithoutOwnFile().Uses(b.member) {
+			return from, fmt.Errorf("k3s has its data in %v; first remove datastore-endpoint from its settings", from)
+		}
+	}
+	if from.Kind != "" && !b.hasK3s {
+		return from, fmt.Errorf("k3s has data in %v, but no service is named k3s; migrate it with limpet "+
+			"import and limpet k3s-config", from)
+	}
+	return from, nil
+}
+
+// heldData returns the k3s data in the member, as far as it can be read now.
+func (b *board) heldData(ctx context.Context) (data k3s.Data) {
+	if b.report.Leader != "" {
+		data, _ = b.store.ReadData(ctx, listKeys) // a later step returns the error
+	}
+	return data
+}
+
+// settingsFit reports whether switchK3s would change nothing.
+func (b *board) settingsFit(ctx context.Context, single bool) bool {
+	return single == b.store.SingleServer() && len(b.store.Problems(ctx, b.member)) == 0 &&
+		!b.store.HasOldCertificate(b.member.Config.DataDir) && !b.hasOldSQLite()
+}
+
+// lacksObjects reports whether the member is known to have no objects of Kubernetes.
+func (b *board) lacksObjects(ctx context.Context) bool {
+	objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
+	return err == nil && len(objects.Kvs) == 0
+}
