@@ -300,7 +300,7 @@ func (b *Bucket) listBelow(ctx context.Context, prefix string) ([]Snapshot, erro
 		s.Bytes, s.Modified, s.Location = o.Size, o.LastModified, bucketScheme+b.opts.Bucket+"/"+o.Key+b.opts.options
 		out = append(out, s)
 	}
-	return out, nil
+	return out, ctx.Err() // between two pages, the list ends silently with ctx
 }
 
 // Put implements Place. The object appears when the store has received all of it and compared it with the
