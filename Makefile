@@ -1,4 +1,4 @@
-# Targets: run build release quick test check e2e bench fuzz clean. Each works on a fresh clone.
+# make help shows the targets whose comment begins with ##. Each target works on a fresh clone.
 
 GO      ?= go
 RELEASE := $(shell sed -n 's/^const Release = "\(.*\)"$$/\1/p' cli/internal/program/version.go)
@@ -34,31 +34,37 @@ export CGO_ENABLED ?= 0
 
 .PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
 .PHONY: aged compile-tests e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: test-race-short test-without-root test-newest mutants
+.PHONY: help test-race-short test-without-root test-newest mutants
 
-build: ## the static binary, ./limpet; releases, end-to-end tests and benchmarks build theirs with this target
+# Releases, end-to-end tests and benchmarks build their binaries with this target, too.
+build: ## the static binary, ./limpet
 	$(GO) build -trimpath -buildvcs=false -tags "$(TAGS)" $(if $(OVERLAY),-overlay "$(OVERLAY)") \
 		-gcflags=all=-dwarf=false $(INLINE) \
 		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" $(MAIN)
 
-build-witness: ## the small build, which can only be a witness: ./limpet-witness
+help:
+	@awk -F ':.* ## ' '/^[a-z]+:.* ## / { printf "make %-7s %s\n", $$1, $$2 }' Makefile
+	@echo
+	@echo 'Run .ci/run before you submit a change. CONTRIBUTING.md and e2e/README.md have the other targets.'
+
+build-witness: # the small build, which can only be a witness: ./limpet-witness
 	$(MAKE) build MAIN=./cli/limpet-witness BINARY="$(if $(filter limpet,$(BINARY)),limpet-witness,$(BINARY))" \
 		INLINE="-gcflags=all=-l $(foreach p,$(HOT),-gcflags=$(p)=)"
 
-release: ## binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
+release: # binaries and packages of all architectures, hashes, SBOMs, image: DIST/VERSION; ARCH=amd64,arm64 for some; MIRROR=URL for install.sh; APT_KEY=FILE signs for apt
 	cd tools && $(GO) run ./release -repo "$(CURDIR)" -out "$(abspath $(DIST))" -arch "$(ARCH)" \
 		-version "$(VERSION)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
 
-release-check: ## two clones, two empty build caches, the same bytes
+release-check: # two clones, two empty build caches, the same bytes
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run TestReproducible ./release
 
-release-smoke: ## all architectures: reproducible, run under qemu-user, in an image
+release-smoke: # all architectures: reproducible, run under qemu-user, in an image
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 90m -v ./release
 
 run: build ## a member on localhost:2379 with its data in ./default.limpet
 	./limpet server
 
-quick: rules ## before each commit: the rules, go vet in every module, the unit tests, and the checks of the docs
+quick: rules ## before each commit: the rules, go vet, the unit tests, and the checks of the docs
 	for file in $$(git ls-files '*go.mod'); do \
 		module=$$(dirname $$file); \
 		[ -z "$$(git ls-files "$$module/*.go")" ] || $(GO) vet -C $$module ./... || exit 1; \
@@ -66,10 +72,10 @@ quick: rules ## before each commit: the rules, go vet in every module, the unit 
 	$(MAKE) test-plain
 	$(GO) test -C e2e -run 'TestEveryCommandIsTested|AreInTheReference' ./guide
 
-test-plain: ## the README's test command; some tests run only without the race detector
+test-plain: # the README's test command; some tests run only without the race detector
 	$(GO) test ./...
 
-test-newest: ## the README's test command with the newest Go, which Go downloads; PACKAGES=./wire for some
+test-newest: # the README's test command with the newest Go, which Go downloads; PACKAGES=./wire for some
 	GOTOOLCHAIN=$(NEWEST_GO) $(GO) test $(or $(PACKAGES),./...)
 
 golden: ## rewrites the golden files and the generated docs; read the diff afterwards
@@ -77,10 +83,10 @@ golden: ## rewrites the golden files and the generated docs; read the diff after
 		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
 	$(GO) generate ./docs/doctest
 
-test-32: ## the unit tests with 32 bits, on amd64
+test-32: # the unit tests with 32 bits, on amd64
 	GOARCH=386 $(GO) test -timeout 30m ./...
 
-stories: ## 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
+stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
 	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20)
 	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
 	$(GO) test -run 'NoWorseThanARestore|FollowsTheLastOrder' ./server -salvage-one-in=1 -backup-seeds=$(or $(OWNER_SEEDS),20)
@@ -103,7 +109,7 @@ RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE"
 test-race:
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
 
-test-race-short: ## the race detector on every package, without the long tests
+test-race-short: # the race detector on every package, without the long tests
 	$(RACE_TEST) $$($(GO) list ./... | grep -v '/testbed/stories$$')
 	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1
 
@@ -120,12 +126,12 @@ compile-tests:
 test-tools:
 	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
-rules: ## format, new lines, SIZE.txt
+rules: # format, new lines, SIZE.txt
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
 	cd tools && $(GO) run ./internal/linecheck
 	cd tools && $(GO) run ./internal/sizecheck
 
-check: rules ## also vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy, pyflakes, apidiff, import table
+check: rules ## all linters, and the exported names of each release
 	cd tools && $(GO) run ./internal/apicheck
 	GO="$(GO)" sh tools/lint.sh
 	$(GO) run -C tools ./internal/typecheck .. linux/arm64 linux/arm darwin/arm64
@@ -134,142 +140,142 @@ check: rules ## also vet, staticcheck, shellcheck, actionlint, tsc, oxlint, mypy
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
 # Nothing runs the result, so the compiler need not optimise it.
-check-darwin: ## the program compiles for macOS, and go vet accepts it there with its tests
+check-darwin: # the program compiles for macOS, and go vet accepts it there with its tests
 	GOOS=darwin GOARCH=arm64 $(GO) build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null .
 	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...
 
 size: ## writes the current figures to SIZE.txt
 	cd tools && $(GO) run ./internal/sizecheck -write
 
-e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install ## against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
+e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install # against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
 
-e2e-side: ## beside etcd: answers, metrics, crashes, bad input, command line
+e2e-side: # beside etcd: answers, metrics, crashes, bad input, command line
 	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE \
 		'e2e/(aged|chaos|conformance|helm|install|kube|memory|monitoring|node|s3)(/|$$)')
 
-e2e-conformance: ## the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
+e2e-conformance: # the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
 	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
 
-e2e-install: ## install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
+e2e-install: # install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
 	cd e2e && $(GO) test -parallel 4 -count=1 -timeout 80m -v ./install # machines mostly wait
 
-e2e-long: ## all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
+e2e-long: # all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
 	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m ./hosts/addresses
 	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
 
-sim: ## seeded stories on whole members in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
+sim: ## seeded stories in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
 	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestStories|TestSlowCards' ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
-sim-owner: ## the same for the stories of an owner who errs, and of one who is innocent
+sim-owner: # the same for the stories of an owner who errs, and of one who is innocent
 	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestOwnerErrs|TestInnocentOwner' ./internal/testbed/stories \
 		-first-seed=$(or $(SEED),1) -owner-seeds=$(or $(SEEDS),$(if $(SEED),1,1000))
 
-sim-day: ## each lasting trouble for a simulated day: RUN=dead_member for some
+sim-day: # each lasting trouble for a simulated day: RUN=dead_member for some
 	$(GO) test -count=1 -timeout 24h -v -run 'TestLastingTrouble/$(RUN)' ./internal/testbed/stories -trouble-time=24h
 
-sim-broken: ## the stories must find the fault of each build that is broken on purpose
+sim-broken: # the stories must find the fault of each build that is broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/stories -broken
 
-sweep: ## each fault at each point of short procedures: SCENARIO=, CASE= (regular expressions) or ONE_IN=N for some, SEED=N for others
+sweep: # each fault at each point of short procedures: SCENARIO=, CASE= (regular expressions) or ONE_IN=N for some, SEED=N for others
 	cd internal/testbed/stories && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestSweep/$(SCENARIO)' \
 		-cases='$(CASE)' -one-in=$(or $(ONE_IN),1) -sweep-seed=$(or $(SEED),1) -write-limit=5s
 
-damage: ## damaged files on whole members in simulated time: SEEDS=N for more, ONE_IN=N or CASE=NAME for some; read errors need root
+damage: # damaged files on whole members in simulated time: SEEDS=N for more, ONE_IN=N or CASE=NAME for some; read errors need root
 	cd internal/testbed/damagematrix && $(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestMatrix/$(CASE)' \
 		-one-in=$(or $(ONE_IN),1) -seeds=$(or $(SEEDS),1) -thorough $(if $(CASE),-logs)
 
-damage-broken: ## the matrix must find the fault of each build whose checks are broken on purpose
+damage-broken: # the matrix must find the fault of each build whose checks are broken on purpose
 	$(GO) test -count=1 -timeout 2h -v -run TestBrokenBuilds ./internal/testbed/damagematrix -broken
 
-mutants: ## the unit tests must notice each dropped sync and permission check; also 40 random faults; as root: SEED=N, FAULTS=REGEXP and PACKAGES=./auth for some
+mutants: # the unit tests must notice each dropped sync and permission check; also 40 random faults; as root: SEED=N, FAULTS=REGEXP and PACKAGES=./auth for some
 	$(GO) mod download
 	$(GO) build -C tools -o "$(CACHE)/bin/mutate" ./internal/mutate
 	unshare --net --mount sh -c 'ip link set lo up && mount -t tmpfs tmpfs /dev/shm && exec "$$@"' sh "$(CACHE)/bin/mutate" \
 		-seed $(or $(SEED),1) -faults '$(or $(FAULTS),.)' -packages '$(or $(PACKAGES),./...)' $(FLAGS)
 
-chaos: ## etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
+chaos: # etcd's robustness checks while members die and lines are cut: SEED=N for one run, MINUTES=M for many from there on
 	cd e2e/chaos && E2E_SEED="$(SEED)" E2E_MINUTES="$(MINUTES)" $(GO) test -parallel 6 -count=1 -v \
 		-timeout $(if $(MINUTES),24h,20m) -skip 'TestPowerCuts$$|TestBrokenBuilds' $(if $(MINUTES),.,./...)
 
-chaos-broken: ## the robustness checks must find the fault of each build that is broken on purpose
+chaos-broken: # the robustness checks must find the fault of each build that is broken on purpose
 	cd e2e/chaos && E2E_LONG=1 $(GO) test -count=1 -timeout 5h -v -run TestBrokenBuilds .
 
-power-cuts: ## the power of one member, and of three at once, is cut under load: CUTS=N times
+power-cuts: # the power of one member, and of three at once, is cut under load: CUTS=N times
 	cd e2e/chaos && E2E_CUTS="$(CUTS)" $(GO) test -count=1 -timeout 24h -v -run TestPowerCuts .
 
-soak: ## objects come and go in a real kube-apiserver on limpet, whose memory must not grow: MINUTES=N
+soak: # objects come and go in a real kube-apiserver on limpet, whose memory must not grow: MINUTES=N
 	cd e2e/kube && E2E_MINUTES="$(MINUTES)" $(GO) test -count=1 -timeout 24h -v -run TestSoak .
 
-e2e-kube: ## kube-apiserver and kube-controller-manager on limpet
+e2e-kube: # kube-apiserver and kube-controller-manager on limpet
 	cd e2e/kube && $(GO) test -parallel 4 -count=1 -timeout 40m -v -skip TestConsole ./...
 
-e2e-node: ## kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
+e2e-node: # kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
 	e2e/node/fetch.sh "$(CACHE)/node"
 	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' ./node
 
-e2e-board: ## write errors, power cuts and install.sh on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs for some, AT=COMMIT for another limpet
+e2e-board: # write errors, power cuts and install.sh on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs for some, AT=COMMIT for another limpet
 	bash .ci/packages.sh board
 	e2e/internal/board/fetch.sh "$(CACHE)/board"
 	GO="$(GO)" e2e/internal/board/build.sh "$(CACHE)/board" "$(AT)"
 	cd e2e && E2E_BOARD_FILES="$(CACHE)/board" E2E_CUTS="$(CUTS)" E2E_SEED="$(SEED)" \
 		$(GO) test -count=1 -timeout 24h -v -run '$(RUN)' ./internal/board
 
-e2e-failover: ## keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
+e2e-failover: # keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
 	bash .ci/packages.sh machines
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run 'TestFailoverOf$(RUN)' ./install
 
-e2e-disaster: ## k3s loses all cards and is restored, as root: RUN=AfterEtcd/3 for some
+e2e-disaster: # k3s loses all cards and is restored, as root: RUN=AfterEtcd/3 for some
 	cd e2e && E2E_LONG=1 $(GO) test -parallel 3 -count=1 -timeout 90m -v -run 'TestK3sDisaster$(RUN)' ./install
 
-e2e-helm: ## the Helm chart
+e2e-helm: # the Helm chart
 	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
 
-e2e-k3sconfig: ## the files of limpet k3s-config, by k3s's own parser
+e2e-k3sconfig: # the files of limpet k3s-config, by k3s's own parser
 	cd e2e/k3sconfig && $(GO) test -count=1 ./...
 
-e2e-browser: ## the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
+e2e-browser: # the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .
 
 screenshots: VERSION = $(RELEASE)
-screenshots: ## the pictures in docs/images, by the same tests, after MINUTES (5) of load
+screenshots: # the pictures in docs/images, by the same tests, after MINUTES (5) of load
 	@command -v pngquant >/dev/null && test -d /usr/share/fonts/truetype/roboto || { echo 'please install: pngquant fonts-roboto-unhinted'; exit 1; }
 	$(MAKE) build VERSION=$(VERSION) BINARY="$(CACHE)/screenshots/limpet"
 	LIMPET_BIN="$(CACHE)/screenshots/limpet" LIMPET_E2E_SCREENSHOTS="$(CURDIR)/docs/images" LIMPET_E2E_LOAD_MINUTES=$(or $(MINUTES),5) \
 		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(MAKE) e2e-browser RUN='(cluster|kubernetes|failures)'
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/images/console-*.png
 
-e2e-monitoring: ## alert rules and dashboard, by Prometheus' own parser and engine
+e2e-monitoring: # alert rules and dashboard, by Prometheus' own parser and engine
 	cd e2e/monitoring && $(GO) test -count=1 ./...
 
-e2e-s3: ## snapshots in a bucket of versitygw, which takes some minutes to build the first time
+e2e-s3: # snapshots in a bucket of versitygw, which takes some minutes to build the first time
 	cd e2e/s3 && $(GO) test -count=1 -timeout 30m ./...
 
-e2e-memory: ## much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
+e2e-memory: # much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
 	cd e2e && E2E_LONG=$(E2E_LONG) $(GO) test -count=1 -timeout 3h -v -run '$(RUN)' ./memory
 e2e-memory: E2E_LONG ?= 1
 
-aged: ## the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some
+aged: # the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some
 	cd e2e/aged && $(GO) test -count=1 -parallel 5 -timeout 24h -v -run '$(RUN)' -mb=$(or $(MB),200) -segments=$(or $(SEGMENTS),56000)
 
-etcd-suites: ## etcd's own end-to-end tests, with limpet as etcd: RUN=common/TestKV for some, else all of common and e2e
+etcd-suites: # etcd's own end-to-end tests, with limpet as etcd: RUN=common/TestKV for some, else all of common and e2e
 	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 24h -v -run 'TestEtcds/$(RUN)' ./suites
 
-demo-cluster: build ## three boards in namespaces become a cluster, lose the leader, and go on
+demo-cluster: build # three boards in namespaces become a cluster, lose the leader, and go on
 	LIMPET=./limpet sh deploy/demo-cluster.sh
 
 bench: ## limpet beside etcd; writes bench/RESULTS.md
 	cd bench && $(GO) run . -write
 
-fuzz: ## every fuzz target for FUZZTIME, one after the other; or MINUTES=N for all of them together; RUN=Packet for some
+fuzz: # every fuzz target for FUZZTIME, one after the other; or MINUTES=N for all of them together; RUN=Packet for some
 	GO="$(GO)" FUZZTIME="$(FUZZTIME)" MINUTES="$(MINUTES)" RUN="$(RUN)" sh tools/fuzz.sh
 
-vuln: ## known vulnerabilities in code that limpet calls; asks Go's database, or VULNDB=file:///FOLDER
+vuln: # known vulnerabilities in code that limpet calls; asks Go's database, or VULNDB=file:///FOLDER
 	$(GO) tool -modfile=tools/scanners/go.mod govulncheck $(if $(VULNDB),-db "$(VULNDB)") -tags "$(TAGS)" ./...
 
-packages: ## installs the Debian packages that the tests need, as root; ONLY=base leaves out those of make e2e
+packages: # installs the Debian packages that the tests need, as root; ONLY=base leaves out those of make e2e
 	bash .ci/packages.sh $(ONLY)
 
-clean:
+clean: ## deletes what the other targets have built
 	rm -rf limpet limpet-witness dist $(CACHE)
