@@ -270,17 +270,16 @@ func TestSQLAsRoot(t *testing.T) {
 		return func(cmd *exec.Cmd) { cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uid, Gid: uid} }
 	}
 	client, peer := "http://"+proc.FreeAddr(t), "http://"+proc.FreeAddr(t)
-	member := func() *exec.Cmd {
+	member := func() *proc.Process {
 		t.Helper()
-		cmd := exec.Command(program, "server", "--data-dir", dir, "--listen-client-urls", client, "--advertise-client-urls", client,
-			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)
-		cmd.Dir = base
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		as(nobody)(cmd)
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
+		p := proc.NewProcess(t, "limpet", program)
+		p.Setup = func(cmd *exec.Cmd) {
+			cmd.Dir = base
+			as(nobody)(cmd)
 		}
-		t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+		p.Launch("server", "--data-dir", dir, "--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "default="+peer)
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		err := proc.Eventually(ctx, 50*time.Millisecond, func() error {
@@ -293,7 +292,7 @@ func TestSQLAsRoot(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return cmd
+		return p
 	}
 	ask := func(uid uint32) proc.Result {
 		return proc.Command{Path: program, Args: []string{"sql", "--data-dir", dir, "-o", "csv", "SELECT count(*) > 0, CAST(value AS TEXT) FROM revisions"}, Setup: as(uid)}.Run(t)
@@ -327,12 +326,10 @@ func TestSQLAsRoot(t *testing.T) {
 	}
 	first := member()
 	wantAnswer("while it runs")
-	_ = first.Process.Kill()
-	_ = first.Wait()
+	first.Kill()
 	wantAnswer("after a kill")
 	second := member()
-	_ = second.Process.Signal(syscall.SIGTERM)
-	_ = second.Wait()
+	second.Terminate(time.Minute)
 	for _, suffix := range []string{"-wal", "-shm"} { // a later start may also remove them
 		if err := os.Remove(filepath.Join(dir, "limpet.db"+suffix)); err != nil && !os.IsNotExist(err) {
 			t.Fatal(err)

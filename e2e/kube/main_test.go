@@ -39,6 +39,10 @@ func TestMain(m *testing.M) {
 			code = 1
 		}
 	}
+	if err := crashes(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		code = 1
+	}
 	if code == 0 && os.Getenv("LIMPET_E2E_RUN") == "" && shared.dir != "" {
 		_ = os.RemoveAll(shared.dir) // if this fails, the system removes the temporary folder later
 	} else if shared.dir != "" {

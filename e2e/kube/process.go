@@ -8,11 +8,11 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"limpet/e2e/proc"
 	"limpet/e2e/programs/port"
 )
 
@@ -21,15 +21,27 @@ var errStillRunning = errors.New("still running after its grace period, killed")
 
 // Process is a program whose output goes to a file.
 //
-// Invariant: the process has ended when Kill or Stop returns. It also ends with the test binary (see
-// dieWithParent).
+// Invariant: the process has ended when Kill or Stop returns. It also ends with the test binary.
 type Process struct {
+	*proc.Child
 	Name string
 	Log  string // file to which stdout and stderr are appended
+}
 
-	cmd    *exec.Cmd
-	exited chan struct{} // closed after the process has ended and err is set
-	err    error
+// outputs has the log of each process, by its name. An open file can be read after a test has removed its folder.
+var outputs sync.Map
+
+// crashes returns an error for each crash in the log of any process that was started.
+func crashes() error {
+	var found []error
+	for name, file := range outputs.Range {
+		text, err := io.ReadAll(file.(*os.File))
+		found = append(found, err)
+		for _, line := range proc.Crashes(string(text)) {
+			found = append(found, fmt.Errorf("%s has a crash: %s", name, line))
+		}
+	}
+	return errors.Join(found...)
 }
 
 // launches runs functions on the one thread that starts processes. On Linux, a child gets its parent-death
@@ -55,14 +67,8 @@ func StartProcess(name, log string, env []string, bin string, args ...string) (*
 		return nil, err
 	}
 	defer out.Close()
-	cmd := exec.Command(bin, args...)
-	for _, pair := range append(os.Environ(), env...) {
-		if !strings.HasPrefix(pair, "ETCD_") && !strings.HasPrefix(pair, "LIMPET_") {
-			cmd.Env = append(cmd.Env, pair)
-		}
-	}
+	cmd := proc.NewCommand(bin, env, args...)
 	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = dieWithParent()
 	return startCommand(name, log, cmd, func(cmd *exec.Cmd) error {
 		started := make(chan error)
 		launches() <- func() { started <- cmd.Start() }
@@ -72,41 +78,28 @@ func StartProcess(name, log string, env []string, bin string, args ...string) (*
 
 // startCommand starts cmd with the function start. The output of cmd goes to the file log.
 func startCommand(name, log string, cmd *exec.Cmd, start func(*exec.Cmd) error) (*Process, error) {
-	if err := start(cmd); err != nil {
+	output, err := os.Open(log)
+	if err != nil {
+		return nil, err
+	}
+	if _, isKnown := outputs.LoadOrStore(log, output); isKnown {
+		_ = output.Close()
+	}
+
+	child, err := proc.StartChild(cmd, start)
+	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", name, err)
 	}
-	p := &Process{Name: name, Log: log, cmd: cmd, exited: make(chan struct{})}
-	// It returns when the process ends. Kill and Stop wait for that.
-	go func() {
-		p.err = cmd.Wait()
-		close(p.exited)
-	}()
-	return p, nil
-}
-
-// Alive reports whether the process is running.
-func (p *Process) Alive() bool {
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
-
-// Kill ends the process with SIGKILL.
-func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // fails only if it has ended
-	<-p.exited
+	return &Process{Child: child, Name: name, Log: log}, nil
 }
 
 // Stop asks the process to end (SIGTERM) and kills it after grace. It returns
 // how the process ended: nil is exit status 0.
 func (p *Process) Stop(grace time.Duration) error {
-	_ = p.cmd.Process.Signal(syscall.SIGTERM) // fails only if it has ended
+	_ = p.Signal(syscall.SIGTERM) // fails only if it has ended
 	select {
-	case <-p.exited:
-		return p.err
+	case <-p.Ended():
+		return p.Wait()
 	case <-time.After(grace):
 		p.Kill()
 		return fmt.Errorf("%s: %w", p.Name, errStillRunning)
@@ -114,10 +107,10 @@ func (p *Process) Stop(grace time.Duration) error {
 }
 
 // Pause stops the process with SIGSTOP. Its connections stay open.
-func (p *Process) Pause() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
+func (p *Process) Pause() error { return p.Signal(syscall.SIGSTOP) }
 
 // Resume continues a paused process.
-func (p *Process) Resume() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
+func (p *Process) Resume() error { return p.Signal(syscall.SIGCONT) }
 
 // Tail returns about the last n bytes of the log, from the start of a line.
 func (p *Process) Tail(n int64) string {

@@ -2,7 +2,7 @@
 //
 // Binary returns the path of a program, which is built once. A Process is one program that can be started
 // several times. A Server is an etcd or a limpet with a data directory and addresses, which stay the same
-// when it is restarted. A Log has what a process has written.
+// when it is restarted. A Child is one run of a program. A Log has what a process has written.
 //
 // Invariants:
 //

@@ -83,6 +83,9 @@ func (l *Log) Tail(n int) string {
 
 var crashLine = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE).*|panic serving .*`)
 
+// Crashes returns the first lines of a program's output that report a panic, a fatal error or a data race.
+func Crashes(output string) []string { return crashLine.FindAllString(output, 10) }
+
 // CheckCrashes fails the test if the output of a program reports a panic, a fatal error or a data race, also if the
 // program was started again. The crashes of etcd and its tools are only logged, since some tests provoke them.
 func CheckCrashes(t testing.TB, program, output string) {
@@ -91,7 +94,7 @@ func CheckCrashes(t testing.TB, program, output string) {
 	if strings.HasPrefix(filepath.Base(program), "etcd") {
 		report = t.Logf
 	}
-	for _, line := range crashLine.FindAllString(output, 10) {
+	for _, line := range Crashes(output) {
 		report("%s has crashed: %s", program, line)
 	}
 }

@@ -17,9 +17,10 @@ type Process struct {
 	Env  []string // added to an environment without ETCD_* and LIMPET_*
 	Log  *Log
 
+	Setup func(*exec.Cmd) // changes the command before each start; may be nil
+
 	t     testing.TB
-	cmd   *exec.Cmd
-	ended chan struct{} // closed when cmd has ended
+	child *Child // the last run
 }
 
 // NewProcess returns a Process for the program at path. It is killed when the test ends. A crash fails
@@ -43,22 +44,20 @@ func (p *Process) Launch(args ...string) {
 	if p.Alive() {
 		p.t.Fatalf("%s is already running", p.Name)
 	}
-	cmd := exec.Command(p.Path, args...)
-	cmd.Env = append(cleanEnv(), p.Env...)
+
+	cmd := NewCommand(p.Path, p.Env, args...)
 	cmd.Stdout, cmd.Stderr = p.Log, p.Log
-	cmd.SysProcAttr = killWithParent()
 	cmd.WaitDelay = time.Minute // a child that outlives the program keeps its output open
+	if p.Setup != nil {
+		p.Setup(cmd)
+	}
+
 	p.Log.startRun(strings.Join(cmd.Args, " "))
-	if err := cmd.Start(); err != nil {
+	child, err := StartChild(cmd, (*exec.Cmd).Start)
+	if err != nil {
 		p.t.Fatalf("start %s: %v", cmd, err)
 	}
-	ended := make(chan struct{})
-	// Owner: this run of the process; ends when the child does.
-	go func() {
-		cmd.Wait()
-		close(ended)
-	}()
-	p.cmd, p.ended = cmd, ended
+	p.child = child
 }
 
 // cleanEnv returns the environment of the test process without the variables that configure etcd or limpet.
@@ -73,23 +72,13 @@ func cleanEnv() []string {
 }
 
 // Alive reports whether the program runs. A paused program counts as running.
-func (p *Process) Alive() bool {
-	if p.cmd == nil {
-		return false
-	}
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
-}
+func (p *Process) Alive() bool { return p.child != nil && p.child.Alive() }
 
 // Ended returns a channel that is closed when the last run has ended.
-func (p *Process) Ended() <-chan struct{} { return p.ended }
+func (p *Process) Ended() <-chan struct{} { return p.child.ended }
 
 // PID returns the process ID of the last run.
-func (p *Process) PID() int { return p.cmd.Process.Pid }
+func (p *Process) PID() int { return p.child.cmd.Process.Pid }
 
 // Kill ends the program with SIGKILL, and returns when it has ended. The test fails if the program does not
 // run.
@@ -103,8 +92,7 @@ func (p *Process) Kill() {
 
 func (p *Process) kill() {
 	if p.Alive() {
-		p.cmd.Process.Kill()
-		<-p.ended
+		p.child.Kill()
 	}
 }
 
@@ -122,7 +110,7 @@ func (p *Process) Continue() {
 
 func (p *Process) signal(sig syscall.Signal) {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(sig); err != nil {
+	if err := p.child.Signal(sig); err != nil {
 		p.t.Fatalf("%v to %s: %v", sig, p.Name, err)
 	}
 }
@@ -155,12 +143,12 @@ func (p *Process) WaitExit(start time.Time, deadline time.Duration) Exit {
 	timer := time.NewTimer(time.Until(start.Add(deadline)))
 	defer timer.Stop()
 	select {
-	case <-p.ended:
+	case <-p.child.ended:
 	case <-timer.C:
 		p.t.Fatalf("%s is still running after %v", p.Name, deadline)
 	}
-	status := p.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	exit := Exit{Code: p.cmd.ProcessState.ExitCode(), Took: time.Since(start)}
+	status := p.child.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	exit := Exit{Code: p.child.cmd.ProcessState.ExitCode(), Took: time.Since(start)}
 	if status.Signaled() {
 		exit.Signal = status.Signal()
 	}
