@@ -188,7 +188,15 @@ func TestOpenEveryByte(t *testing.T) {
 	for _, data := range [][]byte{sealed, compressZstd(t, sealed)} {
 		for at := 3; at < len(data); at += len(data)/150 + 1 {
 			file := write(t, slices.Concat(data[:at], []byte{data[at] ^ 0x10}, data[at+1:]))
-			if _, _, err := Open(t.Context(), file, sim.TempDir(t), nil); err == nil {
+			got, database, err := Open(t.Context(), file, sim.TempDir(t), nil)
+			if err != nil {
+				continue
+			}
+
+			// A changed reference in a compressed file can lead to another copy of the same bytes.
+			unpacked, _ := os.ReadFile(database.Path)
+			_ = database.Close()
+			if got.Compressed == "" || !bytes.Equal(unpacked, sealed[:len(sealed)-hashBytes]) {
 				t.Errorf("with byte %d of %d changed it is taken for whole", at, len(data))
 			}
 		}
