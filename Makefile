@@ -79,7 +79,7 @@ test-newest: # the README's test command with the newest Go, which Go downloads;
 	GOTOOLCHAIN=$(NEWEST_GO) $(GO) test $(or $(PACKAGES),./...)
 
 golden: ## rewrites the golden files and the generated docs; read the diff afterwards
-	LIMPET_UPDATE_GOLDEN=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
+	LIMPET_UPDATE_GOLDEN=1 LIMPET_LONG_TESTS=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
 		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
 	$(GO) generate ./docs/doctest
 

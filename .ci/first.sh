@@ -39,10 +39,20 @@ first_machines() {
 
 first_unit() {
 	tests race make test-race-short
+	LIMPET_LONG_TESTS=1 tests long skipped_as_long
 	LIMPET_LONG_TESTS=1 tests stories only internal/testbed/stories -seeds=20 -owner-seeds=2 \
 		TestStories TestSlowCards TestOwnerErrs TestInnocentOwner TestLastingTrouble/full_member
 	tests damage make damage ONE_IN=20
 	tests no-root make test-without-root
+}
+
+# skipped_as_long runs the tests that the step unit has skipped for their length, except those of the stories.
+skipped_as_long() {
+	local names packages
+	# shellcheck disable=SC2154 # steps.sh sets logs
+	names=$(sed -n "s/.*: a long test; .* -run '\(.*\)' runs it$/\1/p" "$logs/unit" | paste -sd '|')
+	mapfile -t packages < <(git grep -l 'testtime.Long(' -- '*_test.go' ':!*/stories/*' | xargs dirname | sort -u)
+	go test -run "$names" "${packages[@]/#/./}"
 }
 
 first_end_to_end() {

@@ -15,6 +15,7 @@ import (
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
+	"limpet/testtime"
 )
 
 // startSmallHTTP starts a member with the plan for 64 MiB, the v2 API, and the key k in both APIs.
@@ -67,6 +68,7 @@ func sendRaw(t *testing.T, m *membertest.Member, request []byte) net.Conn {
 // TestStalledHTTPClients checks for each kind of client that stalls that it needs little memory, and that others are
 // served.
 func TestStalledHTTPClients(t *testing.T) {
+	testtime.Long(t)
 	const clients = 30
 	const upgrade = "GET /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n" +
 		"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"limpet/sqlstore"
+	"limpet/testtime"
 )
 
 // keysAt returns the checksums of the values at a revision. It reads them in small batches.
@@ -65,7 +66,7 @@ func randomPast(c *testCluster, r *rand.Rand) map[int64]string {
 
 // TestPastAgreesWithModel reads every revision and all changes. What is not returned must be reported as missing.
 func TestPastAgreesWithModel(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range testtime.Size[uint64](4, 8) {
 		c, r := newTestCluster(t, 1), rand.New(rand.NewPCG(seed, 0))
 		changed := randomPast(c, r)
 		if seed%2 == 1 {

@@ -289,6 +289,7 @@ func TestLowerRetentionMakesRoomForABase(t *testing.T) {
 
 // TestWrongClockMovesNoGeneration has a clock that is wrong for an hour. The member restarts each hour.
 func TestWrongClockMovesNoGeneration(t *testing.T) {
+	testtime.Long(t)
 	for _, years := range []int{10, -56} {
 		for _, wrongHour := range []int{0, 5, 25} {
 			c := newTestCluster(t, 1)

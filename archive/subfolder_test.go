@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/backup"
+	"limpet/testtime"
 )
 
 // smallFolders is a place whose generations, and their subfolders, take only some names.
@@ -35,6 +36,7 @@ func (p smallFolders) Write(ctx context.Context, name string, data []byte) error
 func (p smallFolders) MakeFolder(ctx context.Context, name string) error { return p.refuse(ctx, name) }
 
 func TestNoFolderGetsLarge(t *testing.T) {
+	testtime.Long(t)
 	c := newTestCluster(t, 1)
 	m := c.members[0]
 	m.cfg.Retention = 1

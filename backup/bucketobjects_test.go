@@ -22,6 +22,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/testbed/backuptest"
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 // remoteBucket is a bucket behind a simulated network link.
@@ -113,6 +114,7 @@ func incompressible(seed byte, n int) []byte {
 
 // TestSlowLink has transfers that each take far longer than any timeout.
 func TestSlowLink(t *testing.T) {
+	testtime.Long(t)
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		network.SetBuffers(16 << 10)
 		b := newRemoteBucket(t, network)

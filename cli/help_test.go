@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/docs/doctest"
+	"limpet/testtime"
 )
 
 // TestHelpHasGroups checks that --help-all leads to doctor and revert, and lists each command once, in short groups.
@@ -103,6 +104,7 @@ func TestRareNamesAreFound(t *testing.T) {
 
 // TestTLSAndS3AreOneLine also checks that --help-all has every flag.
 func TestTLSAndS3AreOneLine(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	groups := map[string]*regexp.Regexp{
 		"S3: ":  regexp.MustCompile(`^--s3-`),

@@ -139,6 +139,7 @@ func TestCommandsReadBackup(t *testing.T) {
 
 // TestHistoryJoinsAtEachFloor checks that no change is missing or double, wherever the member's history begins.
 func TestHistoryJoinsAtEachFloor(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
 	last := m.write("k1=1 k2=1 k1=22 k3=1 k2 k1 k1=333 k2=1 k3=22 k3")

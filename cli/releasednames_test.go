@@ -8,11 +8,13 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/testtime"
 )
 
 // TestReleasedNames gives each command and flag of a release to the parser. The command's action must get the flag.
 // e2e/released also compares defaults and variables, but has to build the releases.
 func TestReleasedNames(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	released := map[string]string{}
 	for line := range strings.Lines(fileContent(t, "testdata/released-names.txt")) {

@@ -15,6 +15,7 @@ import (
 	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
+	"limpet/testtime"
 )
 
 func putKey(t *testing.T, c *clientv3.Client, key, value string) (rev int64) {
@@ -249,6 +250,7 @@ func TestRevertHints(t *testing.T) {
 
 // TestRevertNamesWhatItsUndoLeaves brings back an object that only Kubernetes may delete.
 func TestRevertNamesWhatItsUndoLeaves(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), "", "")
 	const key = "/registry/configmaps/shop/a"
@@ -260,6 +262,7 @@ func TestRevertNamesWhatItsUndoLeaves(t *testing.T) {
 
 // TestRevertListsOldMistake finds a mistake in the backup, behind more heartbeats than one request for history returns.
 func TestRevertListsOldMistake(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	t.Setenv("SUDO_USER", "pi")
 	m := startPastMember(t, sim.TempDir(t), sim.TempDir(t), "")
@@ -360,6 +363,7 @@ func TestRevertFindsWhatWorkloadNeeds(t *testing.T) {
 
 // TestRevertRowOfOneObject undoes a row in the list of one object, whose later change must stay.
 func TestRevertRowOfOneObject(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	m := startPastMember(t, sim.TempDir(t), "", "")
 	node := func(address string, isCordoned bool) string {

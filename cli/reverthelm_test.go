@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 const helmRecords = "/registry/secrets/n/sh.helm.release.v1.shop.v"
@@ -31,6 +32,7 @@ func configMapOfHelm(value string) string {
 
 // TestRevertFindsStartOfHelmRun compacts while Helm waits for Pods. The rest of that run cannot be undone alone.
 func TestRevertFindsStartOfHelmRun(t *testing.T) {
+	testtime.Long(t)
 	for name, c := range map[string]struct {
 		record func(int, string) string
 		end    string

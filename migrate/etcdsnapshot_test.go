@@ -215,6 +215,7 @@ meta
 // TestWriteEtcdAndBack checks that importing the snapshot gives the same history, also after compactions and
 // with raised revisions.
 func TestWriteEtcdAndBack(t *testing.T) {
+	testtime.Long(t)
 	testtime.OneThing(t)
 	var long []sqlstore.Row // more than fits in one transaction of bbolt
 	for i := range int64(600) {

@@ -13,6 +13,7 @@ import (
 
 	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/transport"
+	"limpet/testtime"
 )
 
 // needImage returns a leader, and a stopped member that needs its database. set changes the Config of that member.
@@ -128,6 +129,7 @@ func TestNoImageForAMemberWithoutRoom(t *testing.T) {
 
 // A fault that the offer does not show must not cost one image after the other.
 func TestFailedImagesBecomeRare(t *testing.T) {
+	testtime.Long(t)
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		leader, lag := needImage(t, network, nil)

@@ -12,10 +12,12 @@ import (
 	"weak"
 
 	"limpet/internal/member/settings"
+	"limpet/testtime"
 )
 
 // A member that is far behind must never have two key indexes that exceed its memory for keys.
 func TestAdoptionWithoutRoomForTwoIndexes(t *testing.T) {
+	testtime.Long(t)
 	simulate(t, testAdoptionWithoutRoomForTwoIndexes)
 }
 

@@ -77,6 +77,7 @@ func cutPowerAfterDroppedWrite(t *testing.T, badLeads bool, after time.Duration)
 }
 
 func TestBadCardBesideAWitness(t *testing.T) {
+	testtime.Long(t)
 	for _, badLeads := range []bool{false, true} {
 		for _, c := range []struct{ badFor, goodIsLate time.Duration }{
 			{0, 25 * time.Second},

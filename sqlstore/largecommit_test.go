@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"limpet/testtime"
 )
 
 // manyKeys is several times what a batch keeps of its deletions.
@@ -176,6 +178,7 @@ func TestLargeCommitsAreLikeOthers(t *testing.T) {
 }
 
 func TestLargeCommitIsCompactedBeforeItsFlush(t *testing.T) {
+	testtime.Long(t)
 	for floor := int64(4); floor <= 6; floor++ {
 		s, commits := deleteMany(t, true)
 		want, _ := deleteMany(t, false)

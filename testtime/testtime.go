@@ -75,12 +75,12 @@ func Until(t testing.TB, what string, cond func() bool) {
 func Long(t testing.TB) {
 	t.Helper()
 	if !isLong() {
-		t.Skipf("a long test; %s=1 go test -run '^%s$' runs it, and make test runs all of them", longTests, t.Name())
+		t.Skipf("a long test; %s=1 go test -run '^%s$' runs it", longTests, t.Name())
 	}
 }
 
 // Size returns usual, or long if long tests are turned on. It is for sizes and numbers of seeds that only add
-// confidence. A test that calls OneThing cannot use it, since make test runs long tests with the race detector.
+// confidence.
 func Size[T any](usual, long T) T {
 	if isLong() {
 		return long

@@ -159,6 +159,7 @@ func dumpView(v *View) string {
 // TestHistoryIsBoundedInBytes checks that the history has fewer events if these have large values, both in
 // memory and in the records.
 func TestHistoryIsBoundedInBytes(t *testing.T) {
+	testtime.Long(t)
 	testtime.OneThing(t)
 	kept := testRecords{}
 	tree := New(kept)

@@ -10,10 +10,12 @@ import (
 
 	"limpet/api/keyhistory"
 	"limpet/cli/connect"
+	"limpet/testtime"
 )
 
 // TestTimeoutIgnoresASlowReader has a reader, such as a pager, that needs longer for one change than --timeout.
 func TestTimeoutIgnoresASlowReader(t *testing.T) {
+	testtime.Long(t)
 	const timeout = 2 * time.Second
 	wasRead := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

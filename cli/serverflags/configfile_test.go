@@ -126,6 +126,7 @@ func TestConfigFileFromTheEnvironment(t *testing.T) {
 }
 
 func TestValuesInAFile(t *testing.T) {
+	testtime.Long(t)
 	testtime.OneThing(t)
 	cleanEnv(t)
 	for _, f := range forms {

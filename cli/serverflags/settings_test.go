@@ -199,6 +199,7 @@ func TestValuesOnTheCommandLine(t *testing.T) {
 }
 
 func TestValuesInTheEnvironment(t *testing.T) {
+	testtime.Long(t)
 	testtime.OneThing(t)
 	for _, prefix := range []string{"ETCD_", "LIMPET_"} {
 		for _, f := range forms {

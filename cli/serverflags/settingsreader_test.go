@@ -35,6 +35,7 @@ func validValue(f cli.Flag) string {
 // TestIgnoredFlagsAreLoggedOnce checks that an ignored flag is accepted in each of the three ways, changes
 // nothing, and is logged once.
 func TestIgnoredFlagsAreLoggedOnce(t *testing.T) {
+	testtime.Long(t)
 	testtime.OneThing(t)
 	want := server.DefaultConfig()
 	rows := 0

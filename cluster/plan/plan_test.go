@@ -431,7 +431,7 @@ func (s *simulation) checkFinished() {
 func TestRandomEvents(t *testing.T) {
 	testtime.OneThing(t)
 	kinds := map[StepKind]int{}
-	for seed := range uint64(2000) {
+	for seed := range testtime.Size[uint64](400, 2000) {
 		s := newSimulation(t, seed)
 		for range 60 {
 			s.event()
@@ -458,7 +458,7 @@ func TestRandomEvents(t *testing.T) {
 func TestRandomStates(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	coin := func() bool { return rnd.IntN(2) == 0 }
-	for range 200_000 {
+	for range testtime.Size(40_000, 200_000) {
 		s := &simulation{t: t, rnd: rnd, removed: map[uint64]bool{}}
 		s.view = View{Self: 1, Now: now, LastIndex: 5000, MaxVoters: 1 + rnd.IntN(6)}
 		for id := range uint64(1 + rnd.IntN(7)) {

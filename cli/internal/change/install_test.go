@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/serverflags"
+	"limpet/testtime"
 )
 
 // runStep runs a step of a first installation, in a directory where ./member has the data of a member. Of the words,
@@ -43,6 +44,7 @@ func runStep(t *testing.T, step, words string) (*Change, error) {
 }
 
 func TestInstallMakesToken(t *testing.T) {
+	testtime.Long(t)
 	for words, want := range map[string]bool{
 		"--name a": true,
 		"--bootstrap-expect 3 --peer-interface eth1": true,
@@ -72,6 +74,7 @@ func TestInstallMakesToken(t *testing.T) {
 }
 
 func TestInstallRefuses(t *testing.T) {
+	testtime.Long(t)
 	token := " --token " + strings.Repeat("ab", 16)
 	for words, want := range map[string]bool{
 		"IMAGE=true":                                       false,

@@ -65,6 +65,7 @@ func awaitShipped(t *testing.T) func(at string) {
 
 // TestSecondRestoreBeginsAbove leaves one kind of trace of a first restore each time.
 func TestSecondRestoreBeginsAbove(t *testing.T) {
+	testtime.Long(t)
 	cleanEnv(t)
 	file := savedSnapshotFile(t)
 	must := func(err error) {

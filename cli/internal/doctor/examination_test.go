@@ -235,6 +235,7 @@ func TestProcessThatDoesNotAnswer(t *testing.T) {
 
 // TestFileThatHangs has a pipe without a writer stand for a disk that hangs.
 func TestFileThatHangs(t *testing.T) {
+	testtime.Long(t)
 	m := newMachine(t, "")
 	membertest.Must(t, syscall.Mkfifo(root+"/pipe", 0o600))
 	t.Setenv("LIMPET_CONFIG_FILE", root+"/pipe")

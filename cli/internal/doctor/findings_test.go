@@ -290,6 +290,7 @@ func testSecondStart(t *testing.T, network *sim.Network) {
 
 // TestEmptiedFirstMemberWithoutToken has the flags of kubeadm, whose first member names only itself.
 func TestEmptiedFirstMemberWithoutToken(t *testing.T) {
+	testtime.Long(t)
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		cfgs, ca := membertest.Founders(t, network, 3), certtest.NewCA(t, "peers")
 		for i := range cfgs {

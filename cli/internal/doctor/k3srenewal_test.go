@@ -9,9 +9,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/wait"
+	"limpet/testtime"
 )
 
 func TestK3sMustRenewItsKey(t *testing.T) {
+	testtime.Long(t)
 	m := newMachine(t, "")
 	member := m.start()
 	t.Setenv("K3S_CONFIG_FILE", root+"/etc/rancher/k3s/config.yaml")

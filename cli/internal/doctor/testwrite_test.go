@@ -12,6 +12,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 const committed = "ok [writes-work]"
@@ -48,6 +49,7 @@ func startIdle(t *testing.T, network *sim.Network) []*membertest.Member {
 }
 
 func TestIdleDisksAreTested(t *testing.T) {
+	testtime.Long(t)
 	stall := func(h *sim.Host) { h.StallDisk(15 * time.Second) }
 	fail := func(h *sim.Host) { h.FailDisk(syscall.EIO) }
 	slow := func(h *sim.Host) { h.SetDiskTime(400 * time.Millisecond) }

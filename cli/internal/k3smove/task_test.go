@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"limpet/cli/internal/k3s"
+	"limpet/testtime"
 )
 
 var allSources = []k3s.Source{{}, {Kind: k3s.SQLite}, {Kind: k3s.OwnEtcd}, {Kind: k3s.External}}
@@ -75,6 +76,7 @@ func (m *machine) isPossible() bool {
 }
 
 func TestTaskOfEveryMachine(t *testing.T) {
+	testtime.OneThing(t)
 	var m machine
 	m.hasLostKey = func() bool { return m.keyIsLost }
 	m.lacksObjects = func() bool { return m.isEmpty }

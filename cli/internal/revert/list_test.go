@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"limpet/testtime"
 )
 
 func TestRowsDoNotDependOnPeriods(t *testing.T) {
@@ -45,6 +47,7 @@ func TestFirstEpisodeReadsNoMoreThanItNeeds(t *testing.T) {
 }
 
 func TestFullListDividesNoEpisode(t *testing.T) {
+	testtime.Long(t)
 	sizes := []int{maxChanges, maxChanges + 10, 20} // each is an episode
 	period := Period{Before: newStore(), Each: func(fn func(*mvccpb.KeyValue, int64) error) (err error) {
 		rev := int64(0)

@@ -346,7 +346,7 @@ func TestRacesWithControllers(t *testing.T) {
 
 // TestOwnersComeFirst checks after each transaction, as the garbage collector would, that all owners exist.
 func TestOwnersComeFirst(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range testtime.Size[uint64](20, 100) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		objects, owners := keys{}, map[string][]string{}
 		var made []string

@@ -16,6 +16,7 @@ import (
 
 // TestInstalledMemberIsFound checks that commands find the installed member, on any kind of listener.
 func TestInstalledMemberIsFound(t *testing.T) {
+	testtime.Long(t)
 	linuxtest.Need(t, "an installed member")
 	at := func(scheme string) string { return scheme + "://" + servertest.FreeAddr(t) }
 	everywhere := func(scheme string) string { return strings.Replace(at(scheme), "127.0.0.1", "0.0.0.0", 1) }

@@ -14,6 +14,7 @@ import (
 	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/sim"
 	"limpet/server/servertest"
+	"limpet/testtime"
 )
 
 // k3sFile returns the path of a file in the config.yaml.d that cleanEnv has named, and makes that folder.
@@ -100,6 +101,7 @@ func wantNothingOfK3s(t *testing.T, text string) {
 }
 
 func TestK3sWarningsWithoutTLS(t *testing.T) {
+	testtime.Long(t)
 	at, closed := servertest.FreeAddr(t), servertest.FreeAddr(t)
 	writeInstalledConfig(t, "listen-client-urls: http://"+at+"\n")
 	s := newK3sTranscript(t)
@@ -178,6 +180,7 @@ func TestK3sWarningsWithoutInstalledMember(t *testing.T) {
 }
 
 func TestK3sWarningsWithTLS(t *testing.T) {
+	testtime.Long(t)
 	at := "https://" + servertest.FreeAddr(t)
 	writeInstalledConfig(t, "auto-tls: true\nclient-cert-auth: true\nlisten-client-urls: "+at+"\n")
 	s := newK3sTranscript(t)

@@ -21,6 +21,7 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 	"limpet/server/datadir"
+	"limpet/testtime"
 )
 
 const day = 24 * time.Hour
@@ -62,6 +63,7 @@ func TestClientsRunOutOfStreamIDs(t *testing.T) {
 
 // TestYear2038AndRevision32 matters most with 32 bits: make test-32.
 func TestYear2038AndRevision32(t *testing.T) {
+	testtime.Long(t)
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		end := time.Unix(math.MaxInt32+1, 0)
 		time.Sleep(time.Until(end) - 3*time.Minute)

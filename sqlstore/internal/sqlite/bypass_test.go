@@ -200,6 +200,7 @@ func TestNoBypassInAnotherVersion(t *testing.T) {
 }
 
 func TestNoBypassBesideAnotherTable(t *testing.T) {
+	testtime.Long(t)
 	x := newBypassTrial(t, 0, testedVersion)
 	for _, phase := range []struct {
 		sql      string
