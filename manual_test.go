@@ -92,6 +92,25 @@ func TestAddressesOfReleases(t *testing.T) {
 	}
 }
 
+// TestTopicsOfReleases checks that limpet help still has the pages and sections of each release. A line of the list has
+// a page and its sections.
+func TestTopicsOfReleases(t *testing.T) {
+	manual.Files = pages
+	for line := range strings.Lines(readText(t, "testdata/released-topics.txt")) {
+		words := strings.Fields(line)
+		topics := []string{words[0], "docs/" + words[0] + ".md"}
+		for _, section := range words[1:] {
+			topics = append(topics, words[0]+"/"+section)
+		}
+
+		for _, topic := range topics {
+			if _, err := manual.Text(topic); err != nil || !manual.Has(topic) {
+				t.Errorf("a release has the topic %s; add it to internal/manual/moved.txt: %v", topic, err)
+			}
+		}
+	}
+}
+
 // TestTitlesOfReleases checks that docs/operations.md links to each section that has moved to another page. v0.1.0 and
 // v0.2.0 name these by title, as in: See "A full disk" in docs/operations.md.
 func TestTitlesOfReleases(t *testing.T) {

@@ -18,6 +18,11 @@ import (
 // its package.
 var Files fs.FS = embed.FS{}
 
+// moved lists the released topics whose text has another name now. Old alert rules and users' notes still name them.
+//
+//go:embed moved.txt
+var moved string
+
 // maxSignpostLines is the length of a page that only leads to other pages, because a release names its file.
 const maxSignpostLines = 3
 
@@ -44,9 +49,16 @@ func PageOf(topic string) string {
 	return page
 }
 
+// split returns the page and the anchor at which a topic's text is now.
 func split(topic string) (page, anchor string) {
 	page, anchor, _ = strings.Cut(strings.ReplaceAll(strings.TrimPrefix(topic, "docs/"), "#", "/"), "/")
-	return strings.TrimSuffix(page, ".md"), anchor
+	page = strings.TrimSuffix(page, ".md")
+
+	if _, rest, hasMoved := strings.Cut(moved, "\n"+path.Join(page, anchor)+" "); hasMoved {
+		current, _, _ := strings.Cut(rest, "\n")
+		page, anchor, _ = strings.Cut(current, "/")
+	}
+	return page, anchor
 }
 
 // Has reports whether the page of a topic is built in.
