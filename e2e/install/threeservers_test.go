@@ -4,7 +4,6 @@ package install
 
 import (
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +24,6 @@ func TestThreeServersTutorial(t *testing.T) {
 	u.adapt = strings.NewReplacer("192.168.1.13", "192.168.1.13 192.168.1.15")
 	u.follow("three-servers.md", "1", "2", "3")
 	on["boards"], u.adapt = servers, nil
-	on["agent"][0].Must(regexp.MustCompile(`sed .*`).FindString(blockWith(t, "three-servers.md", "cmdline").Text))
 	u.follow("three-servers.md", "4", "5", "6", "7")
 
 	nas.offerPackages()

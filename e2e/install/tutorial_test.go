@@ -109,7 +109,17 @@ func newTutorialOn(t *testing.T, more []string, binds ...string) *tutorial {
 	if err := os.WriteFile(u.home+"/install.sh", []byte(u.read(repository+"/install.sh")), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	u.prepareNodes(all[1:])
 	return u
+}
+
+// prepareNodes types the section of docs/k3s.md to which each tutorial sends its reader.
+func (u *tutorial) prepareNodes(nodes []*Machine) {
+	u.t.Helper()
+	commands := blockWith(u.t, "k3s.md", "cmdline.txt").Text + blockWith(u.t, "k3s.md", "GOMEMLIMIT").Text
+	for _, m := range nodes {
+		u.runAsUser(m, guide.Step{Command: "set -e\n" + commands})
+	}
 }
 
 // follow types the sections of a page that have these numbers. Without numbers, it types the whole page.
