@@ -142,15 +142,15 @@ func TestSearchFindsThePage(t *testing.T) {
 		{"How do I set up a new k3s?", "external datastore", "k3s"},
 		{"Can two clusters both accept writes?", "split brain", "split-brain"},
 		{"Can I restore yesterday's state?", "point-in-time recovery", "backup"},
-		{"What if all disks are lost?", "disaster recovery", "card-died"},
-		{"What if two of three nodes are lost?", "lost quorum", "board-died"},
+		{"What if all disks are lost?", "disaster recovery", "failed-node"},
+		{"What if two of three nodes are lost?", "lost quorum", "failed-node"},
 		{"How do I undo an upgrade?", "rollback", "upgrade"},
 		{"Why are writes slow?", "latency", "slow"},
 		{"How do I require client certificates?", "mutual TLS", "security"},
 		{"How does kubectl reach a server that works?", "virtual IP", "tutorial"},
 		{"Which ports must I open?", "firewall", "clustering"},
 		{"Why was the process killed?", "out of memory", "memory"},
-		{"What if the SD card returns wrong data?", "data corruption", "card-died"},
+		{"What if the SD card returns wrong data?", "data corruption", "failed-node"},
 		{"Why does kubectl apply fail?", "database space exceeded", "disk-full"},
 	} {
 		query := strings.ToLower(c.query)

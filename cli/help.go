@@ -17,8 +17,8 @@ const commonTasks = `What do you want to do?
     enable a backup                     sudo limpet backup enable PLACE
     check the cluster's health          sudo limpet doctor
     undo a deletion or a change         sudo limpet revert
-    restore after a disk failure        limpet help card-died
-    replace a failed node               limpet help board-died
+    restore after a disk failure        limpet help failed-node
+    replace a failed node               limpet help failed-node
     list the pages of the manual        limpet help topics
 
 PLACE is a directory on another disk, or s3://bucket/prefix. Commands use the member in

@@ -82,7 +82,7 @@ func TestFirstScreen(t *testing.T) {
 			t.Errorf("the help names the command %s, but does not list it", name)
 		}
 	}
-	wantTexts(t, help, "k3s setup", "backup enable", " revert ", " restore ", "card-died", "board-died", "--help-all")
+	wantTexts(t, help, "k3s setup", "backup enable", " revert ", " restore ", "failed-node", "--help-all")
 	if flags := matches(`(--[a-z][a-z0-9-]*)`, mustRun(t, "server", "--help")); len(flags) > 30 {
 		t.Errorf("limpet server --help names %d flags, want at most 30: %q", len(flags), flags)
 	}

@@ -27,8 +27,8 @@ func TestHelpPrintsTheManual(t *testing.T) {
 	if got, want := mustRun(t, "help", "backup", "status"), mustRun(t, "backup", "status", "--help"); got != want {
 		t.Errorf("limpet help backup status: got\n%s\nwant\n%s", got, want)
 	}
-	if got := mustRun(t, "help", "topics"); !strings.Contains(got, "\nboard-died ") {
-		t.Errorf("limpet help topics lacks board-died:\n%s", got)
+	if got := mustRun(t, "help", "topics"); !strings.Contains(got, "\nfailed-node ") {
+		t.Errorf("limpet help topics lacks failed-node:\n%s", got)
 	}
 	refusals := map[string]string{}
 	for _, word := range []string{"memroy", "trouble", "nosuch", "memory/no"} {

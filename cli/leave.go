@@ -56,7 +56,7 @@ func leaveLocally(c *cli.Context, dir string) error {
 	votes := change.MemberVotes(cmp.Or(report, new(cluster.Report)))
 	if len(votes.Missing) > 0 && votes.Total-len(votes.Missing) <= votes.Total/2 {
 		return fmt.Errorf("the cluster has no quorum without %s. Start what is off, "+
-			"or see limpet help board-died", strings.Join(votes.Missing, " and "))
+			"or see limpet help failed-node", strings.Join(votes.Missing, " and "))
 	}
 	ctx, cancel = context.WithTimeout(c.Context, c.Duration("timeout"))
 	defer cancel()

@@ -32,7 +32,7 @@ func memberCommand() *cli.Command {
 		Usage: "show and change the members of the cluster",
 		Description: "New members usually add themselves: start them with the token and --join. A member that is\n" +
 			"switched off remains a member. Only remove and leave take a member out of the cluster. To\n" +
-			"replace a node, you do not need these commands: see limpet help board-died.",
+			"replace a node, you do not need these commands: see limpet help failed-node.",
 		Subcommands: []*cli.Command{
 			memberSubcommand("list", "", "show the members", memberList, printer.OutputFlag()),
 			memberSubcommand("add", "NAME", "add a member that you then start with etcd's flags", memberAdd,

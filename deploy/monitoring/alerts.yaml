@@ -18,7 +18,7 @@ groups:
           summary: 'Too few members of {{ $labels.job }} answer: {{ $value }}'
           description: >-
             Without a majority nothing can be written. Start the other members. If they are permanently lost, see
-            limpet help board-died/recover-from-a-lost-quorum.
+            limpet help failed-node/recover-from-a-lost-quorum.
 
       - alert: LimpetNoLeader
         expr: etcd_server_has_leader{job=~"limpet.*"} == 0
@@ -57,7 +57,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The disk of the witness of {{ $labels.job }} has corrupted or lost data: replace it'
-          description: limpet status has the counts. See limpet help card-died/a-card-that-changes-its-data.
+          description: limpet status has the counts. See limpet help failed-node/a-card-that-changes-its-data.
 
       - alert: LimpetWitnessLogNearBound
         expr: |
@@ -151,7 +151,7 @@ groups:
           summary: 'The disk of {{ $labels.instance }} has corrupted or lost data {{ $value }} times: replace it'
           description: >-
             The disk is likely to corrupt data again, even if everything is repaired now.
-            See limpet help card-died/a-card-that-changes-its-data.
+            See limpet help failed-node/a-card-that-changes-its-data.
 
       - alert: LimpetDamageNotRepaired
         expr: limpet_damage_unrepaired{job=~"limpet.*"} > 0
@@ -240,7 +240,7 @@ groups:
           summary: 'The alarm CORRUPT is raised in {{ $labels.job }}'
           description: >-
             Writes are refused, because no majority of the members has the same data, or somebody raised the alarm
-            by hand. See limpet help card-died/members-with-different-data.
+            by hand. See limpet help failed-node/members-with-different-data.
 
       - alert: LimpetProposalsFail
         expr: increase(etcd_server_proposals_failed_total{job=~"limpet.*"}[15m]) > 5

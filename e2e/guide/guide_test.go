@@ -63,11 +63,9 @@ var testedElsewhere = map[string]string{
 	"kubernetes.md": "TestGuide in e2e/kube",
 	"operations.md": "TestOperations in e2e/install",
 	"upgrade.md":    "TestUpgradeSlowAndFull in e2e/install",
-	"board-died.md": "TestOperations and TestBoardDiedBesideWitness in e2e/install",
 	"disk-full.md":  "TestUpgradeSlowAndFull in e2e/install",
 	"slow.md":       "TestUpgradeSlowAndFull in e2e/install",
 	"memory.md":     "TestUpgradeSlowAndFull in e2e/install",
-	"card-died.md":  "TestOnlyBoard in e2e/install",
 	"many-sites.md": "TestManySites in e2e/install",
 	"revert.md":     "TestOnlyBoard in e2e/install",
 	"snapshots.md":  "TestSnapshots in e2e/install",
@@ -77,14 +75,14 @@ var testedElsewhere = map[string]string{
 	"three-servers.md": "TestThreeServersTutorial in e2e/install",
 	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
 	"one-server.md":    "TestOneServerTutorial in e2e/install",
+	"failed-node.md":   "TestOperations, TestOnlyBoard and TestBoardDiedBesideWitness in e2e/install",
 	"theft.md":         "TestAfterATheft in e2e/install",
 	"rehearsal.md":     "TestThreeServersTutorial in e2e/install",
 }
 
 // blocksNameBoard are the guides in which each block must name its board.
 var blocksNameBoard = []string{
-	"operations.md", "snapshots.md", "upgrade.md", "slow.md", "disk-full.md", "board-died.md", "card-died.md",
-	"revert.md",
+	"operations.md", "snapshots.md", "upgrade.md", "slow.md", "disk-full.md", "failed-node.md", "revert.md",
 }
 
 // guides are the documents with commands, with their number of boards.

@@ -171,7 +171,7 @@ func (s *k3sSite) loseCards() {
 	}
 }
 
-// restore follows docs/card-died.md, with further flags for install.sh. It returns the screen of install.sh.
+// restore follows docs/failed-node.md, with further flags for install.sh. It returns the screen of install.sh.
 func (s *k3sSite) restore(flags string) (screen string) {
 	s.t.Helper()
 	screen = s.first().typeLine("sh install.sh --restore-from " + backupFolder + s.recoveryKeyFlag() + flags)

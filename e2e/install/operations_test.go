@@ -34,9 +34,9 @@ func TestOperations(t *testing.T) {
 	r := newReader(t, 3, 1)
 	r.installThree()
 	r.swap(1)
-	r.follow("board-died.md", "", "Replace a board")
+	r.follow("failed-node.md", "", "Replace a board")
 	r.boards[1].waitValue("before", "the disaster")
-	r.follow("board-died.md", "Recover from a lost quorum")
+	r.follow("failed-node.md", "Recover from a lost quorum")
 	r.follow("operations.md")
 }
 
@@ -62,7 +62,7 @@ func TestBoardDiedBesideWitness(t *testing.T) {
 	r.swap(1)
 	r.boards[1].Must(mountNAS)
 	r.joinFlags = strings.Join(strings.Fields(first.Must("limpet backup flags")), " ")
-	r.follow("board-died.md", "", "Replace a board")
+	r.follow("failed-node.md", "", "Replace a board")
 	checkSays(t, r.boards[1].Must("id -u limpet"), "800")
 
 	first.Must("limpet snapshot save --dir /var/lib/limpet/snapshots")
@@ -90,7 +90,7 @@ func TestOnlyBoard(t *testing.T) {
 	card := r.boards[0]
 	card.Must(mountNAS)
 	card.Write(userHome+"/recovery-key", key, 0o644)
-	r.follow("card-died.md", "The only board")
+	r.follow("failed-node.md", "Restore the only board")
 	card.waitValue("before", "the disaster")
 	checkSays(t, card.Read(includedFile), "secret of k3s")
 }

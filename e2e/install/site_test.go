@@ -111,7 +111,7 @@ func (s *site) loseEachMachine() {
 func (s *site) loseOneCard() {
 	s.t.Helper()
 	s.swap(1)
-	s.follow("board-died.md", "Replace a board")
+	s.follow("failed-node.md", "Replace a board")
 	s.checkServes(nil)
 }
 
@@ -123,7 +123,7 @@ func (s *site) loseOnlyCard() {
 		s.first().AsUser(s.from, "sh install.sh --restore-from "+backupFolder).MustSucceed()
 	} else {
 		s.first().Write(userHome+"/recovery-key", s.recoveryKey, 0o644)
-		s.follow("card-died.md", "The only board")
+		s.follow("failed-node.md", "Restore the only board")
 	}
 	s.checkServes(nil)
 }

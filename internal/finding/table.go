@@ -172,7 +172,7 @@ var (
 			Advise("Find out what else writes to that disk. A card that has become slow may fail soon. Also check:").
 			Run("limpet wear")
 	AlarmCorrupt = declare("alarm-corrupt", Disk, Critical).
-			Advise("Follow limpet help card-died/members-with-different-data. To list the affected members, run:").
+			Advise("Follow limpet help failed-node/members-with-different-data. To list the affected members, run:").
 			Run("limpet etcdctl alarm list")
 	AlarmNoSpace = declare("alarm-nospace", Disk, Critical).Advise("If there is enough space now, clear the alarm:").
 			Run("limpet etcdctl alarm disarm")

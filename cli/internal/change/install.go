@@ -152,7 +152,7 @@ func (c installation) warnOfLostSettings() {
 	id, _ := datadir.ReadIdentity(c.dataDir())
 	if c.before == nil && id.Backup.Line != "" && c.Value("backup")+installer("RESTORE_FROM") == "" {
 		c.alert("%s has a member's data, but this system lacks its settings, such as those of its backup. To get "+
-			"them back, run %s-uninstall.sh --keep-data, and then install.sh --restore-from: see limpet help card-died",
+			"them back, run %s-uninstall.sh --keep-data, then install.sh --restore-from: see limpet help failed-node",
 			c.dataDir(), c.serviceName())
 	}
 }

@@ -54,7 +54,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			"Then it stops limpet and k3s, moves the old data aside, and starts limpet and k3s again. With\n" +
 			"--data-dir, it only fills that directory. The restored member forms a new cluster; on the\n" +
 			"other members, run limpet member rejoin. To undo one mistake, use limpet revert. For a new\n" +
-			"disk, see limpet help card-died. To undo a restore, restore the old limpet.db with\n" +
+			"disk, see limpet help failed-node. To undo a restore, restore the old limpet.db with\n" +
 			"--skip-hash-check.\n\n" +
 			cmdline.TimeFormats + "\n\n" +
 			"With --config-file, the command also restores the member's settings. From an encrypted backup,\n" +
@@ -182,7 +182,7 @@ func (r *backupRestore) checkDataDir() error {
 }
 
 func noDataDirError(c *cli.Context) error {
-	return fmt.Errorf("%s needs --data-dir, the new data directory; for a new disk, see limpet help card-died",
+	return fmt.Errorf("%s needs --data-dir, the new data directory; for a new disk, see limpet help failed-node",
 		cmdline.CommandPath(c))
 }
 

@@ -53,10 +53,10 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 			running[0].Names(), joinAdvice(&running[0], cfg.ClusterName, isNewCard), force)
 	case len(running) > 0:
 		return fmt.Errorf("the cluster has no leader, but its data is still on %s, and may be newer than the backup: "+
-			"see limpet help board-died. %s", running[0].Names(), force)
+			"see limpet help failed-node. %s", running[0].Names(), force)
 	case len(sight.Untrusted) > 0:
 		return fmt.Errorf("a limpet with another token runs at %s, where a member of this cluster was. If the cluster "+
-			"still runs, no restore is needed: see limpet help board-died/replace-a-board. %s",
+			"still runs, no restore is needed: see limpet help failed-node/replace-a-board. %s",
 			sight.Untrusted[0], force)
 	}
 	return nil

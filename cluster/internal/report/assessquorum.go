@@ -218,7 +218,7 @@ func (r *Report) assessMember(m *MemberReport) {
 			f.Remedy = "Wait: " + r.Members[i].label() + " will replace " + name + " when it has caught up."
 		} else if r.mayAdviseRemoval() && m.ID != r.Leader {
 			f.Remedy += " If it is permanently lost, run " + remove + ", or better, replace it:"
-			f.Command = "limpet help board-died/replace-a-board"
+			f.Command = "limpet help failed-node/replace-a-board"
 			if m.IsWitness() {
 				f.Command = "limpet help witness/replace-or-remove"
 			} else if slices.ContainsFunc(r.Members, hasK3sFlag) {
