@@ -17,11 +17,11 @@ var version string
 //go:embed docs/backup.md docs/failed-node.md docs/clustering.md docs/console.md
 //go:embed docs/continuous-backup.md docs/disk-full.md docs/doctor.md docs/encryption.md docs/getting-started.md
 //go:embed docs/history.md docs/install.md docs/k3s.md docs/kubeadm.md docs/kubernetes.md docs/memory.md
-//go:embed docs/operations.md docs/peer-tls.md docs/places.md docs/revert.md docs/schema.md docs/security.md
+//go:embed docs/operations.md docs/places.md docs/revert.md docs/schema.md docs/security.md
 //go:embed docs/slow.md docs/snapshots.md docs/troubleshooting.md docs/upgrade.md docs/wear.md docs/witness.md
 //go:embed docs/import.md docs/k3s-move.md docs/many-sites.md docs/patroni.md docs/tried.md docs/tutorial.md
 //go:embed docs/split-brain.md docs/three-servers.md docs/monitoring.md docs/rehearsal.md
-//go:embed docs/secrets.md docs/theft.md docs/how-it-works.md docs/one-server.md
+//go:embed docs/theft.md docs/how-it-works.md docs/one-server.md
 var pages embed.FS
 
 func main() {

@@ -53,8 +53,9 @@ var (
 var hidden embed.FS
 
 // Blocks returns the fenced blocks of a document in order, including hidden ones. It returns an error if a
-// block lacks a valid language, because no test would run its commands.
-func Blocks(file string) ([]Block, error) {
+// block lacks a valid language, because no test would run its commands. If headings are given, it returns only the
+// blocks of those sections, each of which must have one.
+func Blocks(file string, headings ...string) ([]Block, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -72,7 +73,14 @@ func Blocks(file string) ([]Block, error) {
 			return nil, fmt.Errorf("%s has no line <!-- test: %s -->, which e2e/guide/hidden has a section for", file, name)
 		}
 	}
-	return all, nil
+
+	for _, heading := range headings {
+		if !slices.ContainsFunc(all, func(b Block) bool { return b.Section == heading }) {
+			return nil, fmt.Errorf("%s has no commands in a section %q", file, heading)
+		}
+	}
+	isLeftOut := func(b Block) bool { return len(headings) > 0 && !slices.Contains(headings, b.Section) }
+	return slices.DeleteFunc(all, isLeftOut), nil
 }
 
 // hiddenSections returns the hidden blocks of a document, by the names of their sections.

@@ -33,7 +33,7 @@ var notRun = map[string]string{
 	`k3s.md curl -sSfL https://get.k3s.io | K3S_TOKEN="$(sudo cat /etc/rancher/k3s/limpet-token)" sh -s - server`: "" +
 		"TestK3sSetupOnTwoBoards in e2e/install types the printed line, with a stand-in for k3s",
 
-	"peer-tls.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",
+	"security.md scp token board2: && scp token board3:": "there is no sshd; the test copies the file",
 
 	"snapshots.md sudo install -m 600 -o limpet /dev/stdin /etc/limpet/s3-secret": "" +
 		"there is no bucket; e2e/s3 does it with one",
@@ -88,7 +88,7 @@ var blocksNameBoard = []string{
 // guides are the documents with commands, with their number of boards.
 var guides = map[string]int{
 	"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1,
-	"backup.md": 1, "peer-tls.md": 3, "security.md": 1,
+	"backup.md": 1, "security.md": 3,
 }
 
 // documents returns the command blocks of all documents in docs/ that have some.
@@ -253,11 +253,13 @@ func TestK3s(t *testing.T)              { runGuide(t, "k3s.md") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "backup.md") }
 func TestHistory(t *testing.T)          { runGuide(t, "history.md") }
-func TestPeerTLS(t *testing.T)          { runGuide(t, "peer-tls.md") }
-func TestSecurity(t *testing.T)         { runGuide(t, "security.md") }
 
-// runGuide runs the commands of a guide on as many machines as the guide has boards.
-func runGuide(t *testing.T, doc string) {
+// These two parts of docs/security.md begin with different clusters.
+func TestPeerTLS(t *testing.T)  { runGuide(t, "security.md", "TLS between members") }
+func TestSecurity(t *testing.T) { runGuide(t, "security.md", "TLS for clients", "Users", "Browsers") }
+
+// runGuide runs the commands of a guide, or of some of its sections, on as many machines as the guide has boards.
+func runGuide(t *testing.T, doc string, sections ...string) {
 	for tool, from := range map[string]string{"bash": "bash", "curl": "curl", "sqlite3": "sqlite3", "unshare": "util-linux"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is missing, which the guides need: install the Debian package %s", tool, from)
@@ -284,7 +286,14 @@ func runGuide(t *testing.T, doc string) {
 		}
 		return []*machine{boards[where]}
 	}
-	for _, b := range documents(t)[doc] {
+	blocks, err := Blocks(filepath.Join(docs, doc), sections...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, b := range blocks {
+		if b.Language != "sh" {
+			continue
+		}
 		switch b.Run {
 		case "installed":
 			continue

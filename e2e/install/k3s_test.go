@@ -63,12 +63,12 @@ exec /root/k3s "$(setting endpoint)" secret
 func TestK3sFollowsSecurityGuide(t *testing.T) {
 	t.Parallel()
 	client := k3sClient(t, "../go.mod")
-	blocks, err := guide.Blocks(filepath.Join(docs, "security.md"))
+	blocks, err := guide.Blocks(filepath.Join(docs, "security.md"), "TLS for clients", "Users")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks = slices.DeleteFunc(blocks, func(b guide.Block) bool {
-		return b.Language != "sh" || b.Hidden || strings.Contains(b.Text, "--browser")
+		return b.Language != "sh" || b.Hidden
 	})
 	_, all := newMachines(t, 1)
 	m := all[0]

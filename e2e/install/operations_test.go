@@ -5,7 +5,6 @@ package install
 import (
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -213,18 +212,12 @@ func (r *reader) swap(index int) {
 // follow types the commands in these sections of a page, or in all of them. The section "" is the page's beginning.
 func (r *reader) follow(page string, sections ...string) {
 	r.t.Helper()
-	blocks, err := guide.Blocks(filepath.Join(docs, page))
+	blocks, err := guide.Blocks(filepath.Join(docs, page), sections...)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for _, section := range sections {
-		if !slices.ContainsFunc(blocks, func(b guide.Block) bool { return b.Section == section }) {
-			r.t.Fatalf("%s has no commands in a section %q", page, section)
-		}
-	}
 	for _, b := range blocks {
-		isChosen := len(sections) == 0 || slices.Contains(sections, b.Section)
-		if b.Language != "sh" || b.Run == "shown" || !isChosen {
+		if b.Language != "sh" || b.Run == "shown" {
 			continue
 		}
 		for i, m := range r.boards {

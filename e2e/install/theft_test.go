@@ -75,24 +75,24 @@ func checkLockedOut(t *testing.T, stolen, member *Machine) {
 	member.Must(ask + " --cert " + own + ".crt --key " + own + ".key && ! " + ask + " --cert /run/stolen.pem")
 }
 
-// TestPeerTLSWithK3s types the commands of docs/peer-tls.md on a k3s server that has no token.
+// TestPeerTLSWithK3s types the steps for peer TLS in docs/security.md on a k3s server that has no token.
 func TestPeerTLSWithK3s(t *testing.T) {
 	t.Parallel()
 	m := newBoardsForK3s(t, 1)[0]
 	peer := "http://" + m.Addr(2380)
 	screen := m.typeLine(installWithK3s + " --listen-peer-urls " + peer + " --initial-advertise-peer-urls " + peer)
-	checkSays(t, screen, "limpet help peer-tls")
+	checkSays(t, screen, "limpet help security")
 	m.typeLine(printedLine(t, screen, getK3s))
 	m.waitOutput("k3s kubectl create configmap before", "created|exists")
 
-	blocks, err := guide.Blocks(docs + "/peer-tls.md")
+	blocks, err := guide.Blocks(docs+"/security.md", "TLS between members")
 	if err != nil {
 		t.Fatal(err)
 	}
 	said := ""
 	for _, b := range blocks {
 		if !b.Hidden && b.Run != "shown" {
-			said += m.Start("peer-tls.md", "cd /root\n"+b.Text).MustSucceed()
+			said += m.Start("security.md", "cd /root\n"+b.Text).MustSucceed()
 		}
 	}
 	checkSays(t, said, "k3s loses access")

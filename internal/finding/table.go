@@ -296,13 +296,13 @@ var (
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
-			Advise("Finish the change to TLS, as limpet help peer-tls describes.")
+			Advise("Finish the change to TLS, as limpet help security/tls-between-members describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).
 			saying("Other machines reach " + ThisMember + " without TLS, so others can read client traffic.").
 			Advise("Use an https URL for clients, with --auto-tls or with --cert-file and --key-file.")
 	PlainPeers = declare("plain-peers", Security, Note).with(LoggedByOwner).
 			saying("The peer port of " + ThisMember + " has no TLS, so others can read and change all data.").
-			Advise("Give all members the same token, and https peer URLs; see limpet help peer-tls.")
+			Advise("Give all members the same token, and https peer URLs; see limpet help security.")
 	UncheckedPeers = declare("unchecked-peers", Security, Note).with(LoggedByOwner).
 			saying("With --peer-auto-tls, anyone who reaches the peer port of " + ThisMember + " can become a member.").
 			Advise("Give all members the same token, or peer certificates.")

@@ -28,7 +28,7 @@ func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
 		}
 	}
 	if now.hasOpenPeerPort() {
-		lines = append(lines, "Anyone who reaches the peer port can still read all data: see limpet help peer-tls")
+		lines = append(lines, "Anyone who reaches the peer port can still read all data: see limpet help security")
 	}
 	if len(b.otherEtcds) > 0 {
 		ch, err := change.Begin(b.file, io.Discard, io.Discard)
