@@ -140,7 +140,7 @@ To use a phone, give the console its own port, with TLS and a login. The client
 port stays as it is. Add --ui-address :2384 to the member's settings, restart it, and
 run limpet console again. If you used install.sh, run as root:
 
-    limpet config set --ui-address :2384 && systemctl restart limpet
+    limpet config set --restart --ui-address :2384
 `
 
 func (way *consoleWay) print(w io.Writer) error {

@@ -42,7 +42,11 @@ start() {
 case $1 in
 start) start ;;
 stop) stop ;;
-restart) stop && start ;;
+restart)
+	stop && start
+	while alive && ! limpet etcdctl endpoint health >/dev/null 2>&1; do sleep 0.2; done # as for Type=notify
+	alive
+	;;
 is-active) alive && echo active || { echo inactive; exit 3; } ;;
 *) echo "this replacement of systemctl does not support $1" >&2; exit 1 ;;
 esac
