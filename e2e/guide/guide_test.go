@@ -57,6 +57,7 @@ var notRun = map[string]string{
 var testedElsewhere = map[string]string{
 	"embedding.md": "TestEmbeddingGuide",
 
+	"k3s.md":        "the tutorials' tests, k3smoves_test.go and k3sreset_test.go in e2e/install",
 	"k3s-move.md":   "TestK3sMovesFromEtcd in e2e/install",
 	"tutorial.md":   "TestTutorial and TestFailoverOfAddress in e2e/install",
 	"patroni.md":    "TestFailoverOfPatroni in e2e/install",
@@ -87,7 +88,7 @@ var blocksNameBoard = []string{
 
 // guides are the documents with commands, with their number of boards.
 var guides = map[string]int{
-	"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1,
+	"getting-started.md": 3, "reference.md": 1, "schema.md": 1, "history.md": 1,
 	"backup.md": 1, "security.md": 3,
 }
 
@@ -236,6 +237,9 @@ var foreignFlags = []string{
 func TestFlagsAreInTheReference(t *testing.T) {
 	whole, _ := reference(t)
 	for doc := range documents(t) {
+		if doc == "reference.md" {
+			continue
+		}
 		text, err := os.ReadFile(filepath.Join(docs, doc))
 		if err != nil {
 			t.Fatal(err)
@@ -249,7 +253,7 @@ func TestFlagsAreInTheReference(t *testing.T) {
 }
 
 func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
-func TestK3s(t *testing.T)              { runGuide(t, "k3s.md") }
+func TestK3s(t *testing.T)              { runGuide(t, "reference.md") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "backup.md") }
 func TestHistory(t *testing.T)          { runGuide(t, "history.md") }

@@ -73,7 +73,7 @@ func TestGuides(t *testing.T) {
 		// TestWitnessOnOpenWrt and TestWitnessPackage run those in witness.md.
 		known := []string{
 			"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md", "patroni.md", "three-servers.md",
-			"monitoring.md", "rehearsal.md", "theft.md", "security.md", "one-server.md",
+			"monitoring.md", "rehearsal.md", "theft.md", "security.md", "one-server.md", "reference.md",
 		}
 		if doc := filepath.Base(path); !slices.Contains(known, doc) && len(blockTexts(t, doc)) > 0 {
 			t.Errorf("%s has blocks for installed machines, which no test runs: %q", doc, blockTexts(t, doc))

@@ -78,8 +78,12 @@ func TestK3sFollowsSecurityGuide(t *testing.T) {
 	m.Write("/root/k3s.sh", k3sWithClient, 0o755)
 	m.Write("/etc/systemd/system/k3s.service", "[Service]\nType=oneshot\nExecStart=/root/k3s.sh\n", 0o644)
 	m.Must("echo '127.0.0.1 board1' >>/etc/hosts && mkdir -p " + k3sConfig + ".d && systemctl daemon-reload")
-	m.Must("limpet k3s-config --out " + k3sConfig + ".d/limpet.yaml && systemctl start k3s")
+
+	// limpet k3s setup needs an API server. TestK3sOnOpenPort runs it after the same change of the settings.
+	const connect = "limpet k3s-config --force --out " + k3sConfig + ".d/limpet.yaml && systemctl restart k3s"
+	m.Must(connect)
 	for i, block := range blocks {
+		block.Text = strings.ReplaceAll(block.Text, "limpet k3s setup --yes", connect)
 		block.Text = strings.ReplaceAll(block.Text, "# board1 ", "# "+m.Name()+" ")
 		m.runBlock(block)
 		status := m.Must("limpet status")
