@@ -214,7 +214,7 @@ var advice = []struct{ prefix, text string }{
 		"of the kubelets makes them less frequent; also raise node-monitor-grace-period."},
 	{registry + "leases/", "Controllers renew these leases to stay leader. Raise their retry period and lease duration, " +
 		"or turn leader election off for a controller that can never run twice. " +
-		"For a single k3s server: `limpet k3s-config --single-server`."},
+		"For a single k3s server: `limpet help k3s/one-server-needs-no-elections`."},
 	{registry + "events/", "Look for events that repeat: `kubectl get events -A`."},
 	{registry + "pods/", "Look for pods that restart, and for frequent jobs: `kubectl get pods -A --watch`."},
 	{"", "`limpet history --prefix` with this prefix shows which keys change."},

@@ -275,7 +275,7 @@ func TestNewCardWithoutEncryption(t *testing.T) {
 		t.Errorf("the refused restore has written something: %v", err)
 	}
 	c.write("jwt", "a new secret")
-	wantResult(t, c.restore(nil, "--from="+p.folder), true, "does not have the cluster's token", "limpet k3s-config --force")
+	wantResult(t, c.restore(nil, "--from="+p.folder), true, "does not have the cluster's token", "limpet k3s setup")
 	c.start()
 	c.setUpK3s()
 	must(t, c.callAsK3s())

@@ -238,8 +238,8 @@ func (r *configRestore) chooseToken(old *archive.Settings) {
 		r.token = cmp.Or(inFile, trust.GenerateToken())
 		r.result.warn("the backup does not have the cluster's token, so this node has a different one. " +
 			"Joining nodes need the new token (limpet token show), and clients need new certificates: " +
-			"for k3s over TLS, run " +
-			k3sConfigCommand("/etc/rancher/k3s") + ". To keep the old token, give it to the restore as LIMPET_TOKEN")
+			"for k3s over TLS, run sudo limpet k3s setup. " +
+			"To keep the old token, give it to the restore as LIMPET_TOKEN")
 	}
 	if r.token != "" {
 		r.doc.Set("token-file", serverflags.TextNode(file))

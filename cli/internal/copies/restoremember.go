@@ -189,7 +189,7 @@ func (r *backupRestore) takeToken() {
 	r.cfg.Token = r.old.Token
 	if r.old.HasToken && r.old.Token == "" {
 		r.result.note("the backup is not encrypted, so it does not have the token. With another token, k3s over TLS " +
-			"needs new certificates: " + k3sConfigCommand("/etc/rancher/k3s"))
+			"needs new certificates: sudo limpet k3s setup")
 	}
 }
 

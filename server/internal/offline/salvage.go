@@ -326,7 +326,7 @@ func (s *salvageRun) foundCluster(
 // replaceLostSecrets gives the member a token if its own is lost: that of its settings or of its encrypted backup, or
 // else a new one. It also sets a damaged secret of --auto-tls aside.
 func (s *salvageRun) replaceLostSecrets(ctx context.Context, copies *OwnCopies) error {
-	const newCertificates = "clients that use TLS need new certificates (limpet k3s-config --force, or limpet cert)"
+	const newCertificates = "clients that use TLS need new certificates (limpet k3s setup, or limpet cert)"
 	history := damage.OpenHistory(s.dir.Path(), s.log)
 	_ = s.dir.MendFiles(history) // it fails for what has no copy, which is replaced here
 	if s.dir.DropLostAutoTLSSecret() {
