@@ -16,10 +16,15 @@ const commonTasks = `What do you want to do?
     migrate this node's k3s to limpet   sudo limpet k3s setup
     enable a backup                     sudo limpet backup enable PLACE
     check the cluster's health          sudo limpet doctor
-    undo a deletion or a change         sudo limpet revert
-    restore after a disk failure        limpet help failed-node
-    replace a failed node               limpet help failed-node
     list the pages of the manual        limpet help topics
+
+What has gone wrong?
+
+    something was deleted or changed    sudo limpet revert
+    the only node or its card died      limpet help failed-node/restore-the-only-board
+    one node or card of several died    limpet help failed-node/replace-a-board
+    two of three nodes died: no quorum  limpet help failed-node/recover-from-a-lost-quorum
+    the database is damaged             limpet help failed-node/a-damaged-database
 
 PLACE is a directory on another disk, or s3://bucket/prefix. Commands use the member in
 /etc/limpet/config.yaml or LIMPET_CONFIG_FILE, unless flags or variables name another.`

@@ -11,6 +11,28 @@ import (
 	"limpet/internal/testbed/golden"
 )
 
+// TestAccidentsLeadToTheirCommands follows the line of limpet --help that describes each accident.
+func TestAccidentsLeadToTheirCommands(t *testing.T) {
+	cleanEnv(t)
+	before := manual.Files
+	t.Cleanup(func() { manual.Files = before })
+	manual.Files = os.DirFS("..")
+
+	for accident, want := range map[string]string{
+		"was deleted":         "limpet revert --namespace",
+		"the only node":       "install.sh --restore-from",
+		"card of several":     "limpet k3s add-node --replace",
+		"two of three":        "limpet recover --data-dir",
+		"database is damaged": "limpet check --salvage",
+	} {
+		topics := matches(accident+`.* limpet (?:help )?(\S+)`, mustRun(t, "--help"))
+		if len(topics) != 1 {
+			t.Fatalf("%q leads to %q, want one command or topic", accident, topics)
+		}
+		wantTexts(t, mustRun(t, "help", topics[0]), want)
+	}
+}
+
 func TestHelpPrintsTheManual(t *testing.T) {
 	cleanEnv(t)
 	before := manual.Files

@@ -33,7 +33,9 @@ func RevertCommand() *cli.Command {
 		Name:      "revert",
 		Usage:     "undo a mistake: a kubectl or Helm command, or changes to a namespace or keys",
 		ArgsUsage: "[KEY | KIND/NAME]",
-		Description: "Without arguments, the command lists what people have changed, and lets you pick a row. With\n" +
+		Description: "Use this if the wrong thing was deleted or changed, and the cluster works. limpet undelete\n" +
+			"brings back only one key. limpet restore takes all data back, and drops all later writes.\n\n" +
+			"Without arguments, the command lists what people have changed, and lets you pick a row. With\n" +
 			"--at or --rev, it rolls a namespace, an object or keys back to that point. It shows what it\n" +
 			"will create, change and delete, asks for confirmation, and then writes to the running cluster.\n\n" +
 			"    limpet revert\n" +

@@ -25,9 +25,11 @@ import (
 func UndeleteCommand() *cli.Command {
 	return historySubcommand(&cli.Command{
 		Name:      "undelete",
-		Usage:     "restore an earlier value of a key",
+		Usage:     "after a mistake with one key: bring back its earlier value",
 		ArgsUsage: "KEY[@REV]",
-		Description: "Writes the value that KEY had at revision REV. If KEY was deleted at REV, it writes\n" +
+		Description: "Use this if one key was deleted or overwritten, and you know its name. For a namespace, or\n" +
+			"all that a command has changed, use limpet revert. To take all data back, use limpet restore.\n\n" +
+			"Writes the value that KEY had at revision REV. If KEY was deleted at REV, it writes\n" +
 			"the value from just before. Without @REV, it uses the newest deletion in history. This\n" +
 			"is an ordinary put, with a new revision. It does nothing if the key exists. With\n" +
 			"--force, it replaces the current value, unless the key changes while the command runs. The\n" +

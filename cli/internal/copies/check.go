@@ -34,14 +34,15 @@ const maxListed = 20
 func CheckCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "check",
-		Usage: "find corruption in a data directory, and salvage a member that does not start",
-		Description: "Reads a member's database, log, small files and local snapshots from the disk. On a witness,\n" +
+		Usage: "for a damaged database: find corruption, and salvage a member that does not start",
+		Description: "Use this if a member's database may be damaged. If a standalone member has no files left, use\n" +
+			"limpet restore. If its files are intact but the other nodes have died, use limpet recover.\n\n" +
+			"Reads a member's database, log, small files and local snapshots from the disk. On a witness,\n" +
 			"it reads the witness's files. It lists what is corrupt, and says what to do. It writes\n" +
 			"nothing, so the member can keep running:\n\n" +
 			"    sudo limpet check\n\n" +
 			"The exit status is 0 if everything is intact, 4 if it finds corruption, and 1 if it fails.\n\n" +
-			"A member of a cluster repairs itself with data from the other members. If a standalone member\n" +
-			"does not start:\n\n" +
+			"A member of a cluster repairs itself. If a standalone member does not start:\n\n" +
 			"    sudo limpet check --salvage\n\n" +
 			"The salvage builds a new database from the intact parts of the database, the log, the backup\n" +
 			"and the snapshots. It lists the losses, and saves the list as lost.txt. The corrupt files are\n" +

@@ -22,14 +22,15 @@ import (
 func RecoverCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name:  "recover",
-		Usage: "form a new cluster from one surviving member after a permanent loss of quorum",
-		Description: "Run the command on a stopped member while the other surviving members run. It compares their\n" +
+		Usage: "after a permanent loss of quorum: form a new cluster from one surviving member",
+		Description: "Use this if half of the voters or more have died, but this node has its data. If no node has\n" +
+			"data, use limpet restore. If the cluster works, only replace the node: limpet help failed-node.\n\n" +
+			"Run the command on a stopped member while the other surviving members run. It compares their\n" +
 			"data, and names the member with the newest data. If you run it on that member, it creates a\n" +
 			"new single-member cluster with all of that member's data. The cluster gets a new ID and higher\n" +
 			"revisions, so that clients notice the change. Then start the member as before.\n\n" +
 			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
-			"separate directory. Add other members with limpet member add, and start them with an empty\n" +
-			"data directory.",
+			"separate directory. Add other members with limpet member add, and start them without data.",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", EnvVars: serverflags.EnvVars("data-dir"), Required: true},
 			&cli.StringFlag{Name: "token", Usage: "the cluster's secret", EnvVars: serverflags.EnvVars("token")},

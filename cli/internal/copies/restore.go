@@ -43,9 +43,12 @@ type restoreResult struct {
 func RestoreBackupCommand(version string) *cli.Command {
 	ofMember := []string{"name", "wal-dir", "token", "token-file", "bump-revision", "mark-compacted", "skip-hash-check"}
 	return &cli.Command{
-		Name: "restore", Usage: "replace all data from a backup, a snapshot, or an etcd or k3s database file",
+		Name: "restore", Usage: "if all data is lost or wrong: replace it from a backup or a snapshot",
 		ArgsUsage: "[SOURCE]",
-		Description: "SOURCE is a backup destination, a limpet or etcd snapshot, or k3s's state.db. It is not\n" +
+		Description: "Use this if all data is lost, or must go back in time. On a new card or node, first\n" +
+			"read limpet help failed-node. To undo one mistake, use limpet revert. If a node has its data but\n" +
+			"no quorum, use limpet recover. For a damaged database, use limpet check.\n\n" +
+			"SOURCE is a backup destination, a limpet or etcd snapshot, or k3s's state.db. It is not\n" +
 			"modified. The default is the newest intact state in this node's backup.\n\n" +
 			"    sudo limpet restore --at '2026-12-18 14:03 CET' --recovery-key-file key\n" +
 			"    sudo limpet restore latest      (the newest snapshot; or PLACE/latest, or a file)\n" +
@@ -53,8 +56,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 			"On a node with an installed member, the command checks the source, and asks for confirmation.\n" +
 			"Then it stops limpet and k3s, moves the old data aside, and starts limpet and k3s again. With\n" +
 			"--data-dir, it only fills that directory. The restored member forms a new cluster; on the\n" +
-			"other members, run limpet member rejoin. To undo one mistake, use limpet revert. For a new\n" +
-			"disk, see limpet help failed-node. To undo a restore, restore the old limpet.db with\n" +
+			"other members, run limpet member rejoin. To undo a restore, restore the old limpet.db with\n" +
 			"--skip-hash-check.\n\n" +
 			cmdline.TimeFormats + "\n\n" +
 			"With --config-file, the command also restores the member's settings. From an encrypted backup,\n" +

@@ -53,9 +53,11 @@ func restoreFlags() []cli.Flag {
 
 func restoreCommand(version string) *cli.Command {
 	return &cli.Command{
-		Name: restoreName, Usage: "create the data directory of a new cluster from a snapshot",
+		Name: restoreName, Usage: "in place of etcdutl: create a new cluster's data directory from a snapshot",
 		ArgsUsage: "FILE|NAME|latest",
-		Description: "The member must be stopped. The command restores keys, users, roles, leases and the keys of\n" +
+		Description: "Use this in place of etcdutl snapshot restore: it only fills a data directory. On an\n" +
+			"installed node, use limpet restore, which reads snapshots, too, and restarts the services.\n\n" +
+			"The member must be stopped. The command restores keys, users, roles, leases and the keys of\n" +
 			"the v2 API. It does not restore members, tokens or alarms. The result is a new cluster:\n" +
 			"members of the old one must not run again with their data.\n\n" +
 			"If you restore one member, it starts the cluster, and others join it with empty data\n" +
