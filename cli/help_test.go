@@ -88,6 +88,19 @@ func TestFirstScreen(t *testing.T) {
 	}
 }
 
+func TestPrescribedCommandsAreOnlyInHelpAll(t *testing.T) {
+	for command, names := range map[string][]string{"backup": {"accept", "end"}, "member": {"keep", "found", "erase"}} {
+		short, all := mustRun(t, command, "--help"), mustRun(t, command, "--help-all")
+		wantTexts(t, short, "--help-all")
+		for _, name := range names {
+			entry := "   " + name + "  "
+			if strings.Contains(short, entry) || !strings.Contains(all, entry) {
+				t.Errorf("want %s only in --help-all, got:\n%s\n%s", name, short, all)
+			}
+		}
+	}
+}
+
 func TestRareNamesAreFound(t *testing.T) {
 	completed := completeInBash(t, "")
 	for _, c := range newApp("v1", io.Discard).VisibleCommands() {

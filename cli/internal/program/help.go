@@ -25,7 +25,9 @@ func addHelpAll(command *cli.Command) {
 		whole = cli.SubcommandHelpTemplate
 	}
 	const allFlags = `{{template "visibleFlagTemplate" .}}`
-	command.CustomHelpTemplate = strings.Replace(whole, allFlags, shortFlags, 1)
+	const allCommands = `{{template "visibleCommandCategoryTemplate" .}}`
+	short := strings.Replace(whole, allCommands, shortCommands, 1)
+	command.CustomHelpTemplate = strings.Replace(short, allFlags, shortFlags, 1)
 	command.Flags = append(slices.Clip(command.Flags), helpAllFlag())
 	do := command.Action
 	command.Action = func(c *cli.Context) error {
@@ -36,6 +38,13 @@ func addHelpAll(command *cli.Command) {
 		return nil
 	}
 }
+
+// shortCommands is a template that lists subcommands. It omits those of limpet backup and limpet member that users run
+// only when doctor, a message or the manual asks for them.
+const shortCommands = `{{$rare := false}}{{range .VisibleCommands}}
+	{{- if eq .Name "accept" "end" "keep" "found" "erase"}}{{$rare = true}}{{else}}
+   {{join .Names ", "}}{{"\t"}}{{.Usage}}{{end}}{{end}}{{if $rare}}
+   --help-all also lists the commands for rare repairs.{{end}}`
 
 // shortFlags is a template that lists flags, with one line for all those of TLS and one for those of S3. The template
 // selects them, because urfave/cli computes names slowly and few starts print a help. eq compares its first argument
