@@ -89,7 +89,7 @@ var blocksNameBoard = []string{
 // guides are the documents with commands, with their number of boards.
 var guides = map[string]int{
 	"getting-started.md": 3, "reference.md": 1, "schema.md": 1, "history.md": 1,
-	"backup.md": 1, "security.md": 3,
+	"backup.md": 1, "security.md": 3, "tried.md": 3,
 }
 
 // documents returns the command blocks of all documents in docs/ that have some.
@@ -256,6 +256,7 @@ func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
 func TestK3s(t *testing.T)              { runGuide(t, "reference.md") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "backup.md") }
+func TestTried(t *testing.T)            { runGuide(t, "tried.md") }
 func TestHistory(t *testing.T)          { runGuide(t, "history.md") }
 
 // These two parts of docs/security.md begin with different clusters.

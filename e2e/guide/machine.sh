@@ -9,6 +9,8 @@ empty() { mount -t tmpfs tmpfs "$1"; }
 empty /usr/local && mkdir -p /usr/local/bin && touch /usr/local/bin/limpet
 mount --bind "$limpet" /usr/local/bin/limpet
 empty /run && mkdir /run/guide && mount --bind "$out" /run/guide
+# The folders of a test's machines have one parent.
+mkdir -p "$out/../shared" /run/shared && mount --bind "$out/../shared" /run/shared
 cp /etc/passwd /etc/group /run && empty /etc && mv /run/passwd /run/group /etc
 printf '127.0.0.1 localhost\n%s\n' "$others" >/etc/hosts
 for d in /var/lib /root /srv /mnt; do empty $d; done
