@@ -152,6 +152,11 @@ func (d Datastore) remedy(m Member) (advice, command string) {
 	if d.file == "" {
 		return "omit the endpoint and file flags, so that limpet k3s-config uses the member's settings", ""
 	}
+	if m.Config != nil && m.Config.K3s && d.HasServer() && d.file == OwnFile() {
+		return "run limpet k3s setup", "limpet k3s setup"
+	}
+
+	// These settings were made by hand, and the setup would also change the member's.
 	flags := "--force"
 	if d.SingleServer() {
 		flags += " --single-server"
