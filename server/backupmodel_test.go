@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +35,7 @@ type backupModel struct {
 	members []*member
 	want    backupOrder // without a place after limpet backup disable
 	past    []backupOrder
+	edited  []backupOrder // those that only flags have replaced since the last order
 	joins   int
 }
 
@@ -46,7 +48,7 @@ func TestBackupFollowsTheLastOrder(t *testing.T) {
 			m.enable(0, m.newOrder())
 			steps := []func(i int){
 				m.enableNew, m.enableOld, m.changeFlags, m.disable, m.restart, m.rerun, m.rerun, m.join, m.join,
-				m.missOrder, m.restore,
+				m.missOrder, m.restore, m.takeBack,
 			}
 			for range 16 {
 				step, i := m.random.IntN(len(steps)), m.random.IntN(len(m.members))
@@ -79,22 +81,49 @@ func (m *backupModel) enable(i int, o backupOrder) {
 	m.restartWith(i, o.Backup)
 	mustDo(m.T, adminOf(m.T, m.members[i].cfg.DataDir).ShareBackup(m.Context()))
 	m.want = o
+	m.edited = nil
 }
 
 func (m *backupModel) enableNew(i int) { m.enable(i, m.newOrder()) }
 func (m *backupModel) enableOld(i int) { m.enable(i, m.oldOrder()) }
 func (m *backupModel) restart(i int)   { m.restartWith(i, m.members[i].cfg.Backup) }
-func (m *backupModel) rerun(i int)     { m.restartWith(i, m.oldOrder().Backup) }
+
+// rerun starts a member with old flags. They count only if they take back an edit that this member has.
+func (m *backupModel) rerun(i int) {
+	old := m.oldOrder()
+	wasEdited := slices.ContainsFunc(m.edited, func(o backupOrder) bool { return o.Place == old.Place })
+	if wasEdited && m.members[i].cfg.Backup.Place == m.want.Place {
+		m.edit(i, old)
+	} else {
+		m.restartWith(i, old.Backup)
+	}
+}
 
 // changeFlags gives new values as install.sh does.
-func (m *backupModel) changeFlags(i int) {
-	m.want = m.newOrder()
-	m.restartWith(i, m.want.Backup)
+func (m *backupModel) changeFlags(i int) { m.edit(i, m.newOrder()) }
+
+func (m *backupModel) edit(i int, o backupOrder) {
+	m.edited = append(m.edited, m.want)
+	m.want = o
+	m.restartWith(i, o.Backup)
+}
+
+// takeBack gives a member the flags A, B and A again.
+func (m *backupModel) takeBack(i int) {
+	before := m.want
+	if before.Place == "" {
+		return
+	}
+
+	m.changeFlags(i)
+	m.check()
+	m.edit(i, before)
 }
 
 func (m *backupModel) disable(i int) {
 	mustDo(m.T, adminOf(m.T, m.members[i].cfg.DataDir).DisableBackup(m.Context()))
 	m.want.Place = ""
+	m.edited = nil
 }
 
 // missOrder gives an order while a member is off.
@@ -176,6 +205,16 @@ func (m *backupModel) check() {
 	})
 }
 
+func TestBackupEditIsTakenBack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := &backupModel{T: t, members: startThree(t)}
+		m.enableNew(0)
+		m.check()
+		m.takeBack(0)
+		m.check()
+	})
+}
+
 func TestRehearsalOnAFormerMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		m := &backupModel{T: t, members: startThree(t)}
@@ -231,6 +270,28 @@ func TestMissedOrderBesideAWitness(t *testing.T) {
 		m.check()
 		m.members[0].stop()
 		m.members[0] = start(t, p.b.cfg.Config)
+		m.check()
+	})
+}
+
+// TestMissedOrderEndsTakingBack takes an edit back on a board that cannot hear of the order after that edit.
+func TestMissedOrderEndsTakingBack(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		p := startPair(t, "")
+		p.awaitVote(p.startWitness(p.witnessConfig("nas", tokenA)))
+		m := &backupModel{T: t, members: []*member{p.a, p.b}}
+		m.enableNew(1)
+		first := m.members[1].cfg.Config
+		m.changeFlags(1)
+		m.check()
+
+		m.members[1].stop()
+		m.members = m.members[:1]
+		m.enableNew(0)
+		m.check()
+
+		m.members[0].stop()
+		m.members[0] = start(t, first)
 		m.check()
 	})
 }

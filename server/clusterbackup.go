@@ -39,9 +39,13 @@ type backupPlan struct {
 }
 
 func (b *continuousBackup) plan() (p backupPlan) {
-	stored, members := b.shared.Load(), b.node.Membership()
+	stored, members := *b.shared.Load(), b.node.Membership()
+	mayHaveMissedOrder := !b.isInformed.Load() && len(members.Boards()) > 1 && stored.Number > 1
+	if mayHaveMissedOrder {
+		stored.Edited = "" // that order would have made the edits final
+	}
+
 	shared := stored.Edit(b.own)
-	mayHaveMissedOrder := !b.isInformed.Load() && len(members.Boards()) > 1 && shared.Number > 1
 	if mayHaveMissedOrder && shared.Number == stored.Number {
 		shared.Settings = shared.AsRemembered(members.Backup)
 	}

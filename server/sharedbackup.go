@@ -108,7 +108,7 @@ func (b *continuousBackup) isRehearsalWith(s sharedbackup.State) bool {
 
 // warnOfRetiredFlags logs a change of flags that Edit ignores.
 func (b *continuousBackup) warnOfRetiredFlags(s sharedbackup.State) {
-	if flags := s.Retired.In(b.own); s.Number != 0 && flags != nil && !reflect.DeepEqual(s.Own, b.own) {
+	if flags := s.Refused().In(b.own); s.Number != 0 && flags != nil && !reflect.DeepEqual(s.Own, b.own) {
 		b.log.Warn("the cluster has replaced the values of these flags; only limpet backup enable, or "+
 			"limpet config set --restart, brings them back", "flags", strings.Join(flags, ","))
 	}

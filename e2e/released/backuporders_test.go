@@ -78,6 +78,29 @@ func TestRetiredValuesOfARelease(t *testing.T) {
 	})
 }
 
+// TestTakeBackBesideARelease gives an upgraded member the flags A, B and A. A member of a release must follow, and the
+// release must keep A after a downgrade.
+func TestTakeBackBesideARelease(t *testing.T) {
+	forEachReleaseSince(t, withSiteFiles, func(t *testing.T, release string) {
+		members, current := startMembers(t, release, 2, "--backup-interval=200ms"), currentProgram(t)
+		a, b := backupOrder{folder: t.TempDir()}, backupOrder{folder: t.TempDir()}
+		a.publicKey, a.keyFile = newBackupKeys(t, current)
+		b.publicKey, b.keyFile = newBackupKeys(t, current)
+		members[0].Use(current)
+		restartWithOrder(members[0], a)
+		run(t, current, "backup", "enable", a.folder, "--data-dir="+members[0].DataDir)
+
+		for _, order := range []backupOrder{b, a} {
+			restartWithOrder(members[0], order)
+			waitOrder(t, members, order)
+		}
+
+		members[0].Use(release)
+		restartWithOrder(members[0], a)
+		waitOrder(t, members, a)
+	})
+}
+
 // restartWithOrder restarts a member with the flags of an order.
 func restartWithOrder(s *proc.Server, o backupOrder) {
 	s.Terminate(waitTimeout)

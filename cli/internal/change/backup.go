@@ -23,7 +23,7 @@ func (c *Change) warnOfBackup(o Options) {
 	}
 	shared, own := sharedbackup.Stored(&c.next, c.file), sharedbackup.OwnSettings(&c.next)
 	isOrder := o.Restart && !o.ByInstaller
-	ignored := slices.DeleteFunc(shared.Retired.In(own), func(flag string) bool {
+	ignored := slices.DeleteFunc(shared.Refused().In(own), func(flag string) bool {
 		isChanged := settings.BackupFlags(c.old.Backup)[flag] != settings.BackupFlags(c.next.Backup)[flag]
 		isMeant := isChanged || slices.Contains(c.named, flag)
 		return isOrder || !isMeant

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"limpet/backup"
@@ -21,6 +22,7 @@ func numberAfter(n int64) int64 { return (n/numberStep + 1) * numberStep }
 // With returns s after an order that replaces all settings. The clock orders changes on members that have not
 // heard of each other's.
 func (s State) With(next Settings) State {
+	s.Edited = ""
 	return s.set(next, numberAfter(max(s.Number, time.Now().UnixMicro())))
 }
 
@@ -58,9 +60,13 @@ func (s State) Follow(other Shared, cluster site.ID) State {
 		return s
 	}
 	isFirst := s.Number == 0 || s.Cluster != cluster
-	kept := s.withoutRetired(other.Settings)
+	kept := s.refusing(s.Retired, other.Settings)
 	isWrongGuess := other.Number%numberStep != 0 && !reflect.DeepEqual(kept, other.Settings)
 	s.Retired, s.Cluster = s.Retired.union(other.Retired), cluster
+	if isFirst || other.Number > s.Number {
+		s.Edited = other.Edited
+	}
+
 	switch {
 	case s.Number == 0 && other.Place == "":
 		s.Own.Place, s.Own.Bucket = "", Bucket{} // Edit then begins a backup there, unless the cluster has left it
@@ -75,9 +81,9 @@ func (s State) Follow(other Shared, cluster site.ID) State {
 	return s.set(s.Settings, s.Number)
 }
 
-// withoutRetired returns next with the values of s in place of retired ones. Credentials stay with their store.
-func (s State) withoutRetired(next Settings) Settings {
-	kept := next.taking(s.Settings, s.Retired.In(next))
+// refusing returns next with the values of s in place of retired ones. Credentials stay with their store.
+func (s State) refusing(retired Retired, next Settings) Settings {
+	kept := next.taking(s.Settings, retired.In(next))
 	if kept.Place != next.Place {
 		kept.Bucket, kept.PublicKey = s.Bucket, cmp.Or(kept.PublicKey, s.PublicKey)
 	} else if !isSameStore(next.Place, s.Place) {
@@ -91,22 +97,38 @@ func (s State) Order(own Settings, flags []string) State {
 	ordered := Settings{}.taking(own, flags).marks()
 	s.Retired = s.Retired.without(func(flag, mark string) bool { return ordered[flag] == mark })
 	s.Own = s.Own.taking(Settings{}, flags)
-	return s.Edit(own)
+	s = s.Edit(own)
+	if s.Edited != "" { // the other members must learn of the order, also if the values are in force already
+		return s.With(s.Settings)
+	}
+	return s
 }
 
-// Edit returns s with the flags that have changed since s.Own, unless their values are retired. It never removes the
+// Refused returns the retired values that a change of this member's flags does not bring back.
+func (s State) Refused() Retired {
+	own, inForce := s.Own.marks(), s.marks()
+	return s.Retired.without(func(flag, mark string) bool {
+		return own[flag] == inForce[flag] && strings.Contains(string(s.Edited), mark)
+	})
+}
+
+// Edit returns s with the flags that have changed since s.Own, unless their values are refused. It never removes the
 // key of a place.
 func (s State) Edit(own Settings) State {
 	old := s.Own
+	refused := s.Refused()
 	s.Own = own
 	if s.Number == 0 || reflect.DeepEqual(old, own) {
 		return s
 	}
-	next := s.withoutRetired(s.withChanges(old, own))
+	next := s.refusing(refused, s.withChanges(old, own))
 	if reflect.DeepEqual(next, s.Settings) {
 		return s
 	}
-	return s.With(next)
+
+	changed := s.With(next)
+	changed.Edited = s.Edited.Add(s.Settings)
+	return changed
 }
 
 // withChanges returns s with the values in which a member's flags differ from its old ones.

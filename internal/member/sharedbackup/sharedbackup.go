@@ -6,7 +6,8 @@
 //
 //  1. Until limpet backup enable or disable has run, each member uses its own flags.
 //  2. Afterwards, a member's flag counts only when it is changed to a value that the cluster has not replaced. It then
-//     changes that setting for all members. Only an order brings a replaced value back.
+//     changes that setting for all members. Only an order brings a replaced value back, with one exception: a member
+//     whose flag has the value in force may return to any value that was in force since the last order.
 //  3. The file is beside the data directory. So it outlasts a restore, and a copy of the data does not have it.
 //  4. The shared list of included files only informs. Root reads no path because that list has it.
 package sharedbackup
@@ -46,11 +47,15 @@ type Shared struct {
 	Cluster site.ID `json:"cluster"`
 	Number  int64   `json:"number"` // higher for newer settings; 0: nothing is shared
 	Retired Retired `json:"retired,omitempty"`
+	// Edited has the values that were in force before each change of flags since the last order. Releases up to v0.6.0
+	// drop the field, so their changes count as orders.
+	Edited Retired `json:"edited,omitempty"`
 }
 
 // WithoutSecrets returns the part that may cross a network without TLS.
 func (s Shared) WithoutSecrets() Shared {
-	s.Bucket, s.Retired = Bucket{}, s.Retired.without(func(flag, _ string) bool { return flag == bucketFlag })
+	isSecret := func(flag, _ string) bool { return flag == bucketFlag }
+	s.Bucket, s.Retired, s.Edited = Bucket{}, s.Retired.without(isSecret), s.Edited.without(isSecret)
 	return s
 }
 

@@ -17,13 +17,13 @@ func TestFollow(t *testing.T) {
 		own, other Shared
 		follows    bool
 	}{
-		"the first settings":        {Shared{}, Shared{backup, 1, 5, ""}, true},
-		"newer":                     {Shared{backup, 1, 4, ""}, Shared{backup, 1, 5, ""}, true},
-		"older":                     {Shared{backup, 1, 6, ""}, Shared{backup, 1, 5, ""}, false},
-		"this member has joined":    {Shared{backup, 2, 6, ""}, Shared{backup, 1, 5, ""}, true},
-		"the other one has joined":  {Shared{backup, 1, 4, ""}, Shared{backup, 2, 5, ""}, false},
-		"the end":                   {Shared{backup, 1, 4, ""}, Shared{Settings{}, 1, 5, ""}, true},
-		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5, ""}, true},
+		"the first settings":        {Shared{}, Shared{backup, 1, 5, "", ""}, true},
+		"newer":                     {Shared{backup, 1, 4, "", ""}, Shared{backup, 1, 5, "", ""}, true},
+		"older":                     {Shared{backup, 1, 6, "", ""}, Shared{backup, 1, 5, "", ""}, false},
+		"this member has joined":    {Shared{backup, 2, 6, "", ""}, Shared{backup, 1, 5, "", ""}, true},
+		"the other one has joined":  {Shared{backup, 1, 4, "", ""}, Shared{backup, 2, 5, "", ""}, false},
+		"the end":                   {Shared{backup, 1, 4, "", ""}, Shared{Settings{}, 1, 5, "", ""}, true},
+		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5, "", ""}, true},
 	} {
 		if got := (State{Shared: c.own}).Follow(c.other, 1); (got.Number == 5) != c.follows {
 			t.Errorf("%s: got %+v, want it to follow: %v", name, got, c.follows)
@@ -88,7 +88,7 @@ func TestReplacedBucketKeysStayAway(t *testing.T) {
 	next := old
 	next.Bucket.SecretKey = "new"
 	s := State{Shared{Cluster: 1}, next}.With(old).With(next)
-	guess, passedOn := Shared{old, 1, s.Number + 1, ""}, Shared{old, 1, s.Number + numberStep, ""}
+	guess, passedOn := Shared{old, 1, s.Number + 1, "", ""}, Shared{old, 1, s.Number + numberStep, "", ""}
 	for name, c := range map[string]struct {
 		got  State
 		want Settings
@@ -108,6 +108,41 @@ func TestReplacedBucketKeysStayAway(t *testing.T) {
 	}
 	if got := s.WithoutSecrets().Retired; got != "" {
 		t.Errorf("got %q, with which a weak secret could be guessed", got)
+	}
+}
+
+func TestTakeBack(t *testing.T) {
+	with := func(secret string, retention int) Settings {
+		return Settings{txn.Backup{Place: "s3://a", Retention: retention}, Bucket{AccessKey: "id", SecretKey: secret}}
+	}
+	old, a, b, c := with("old", 1), with("a", 30), with("b", 2), with("c", 3)
+	ordered := State{Shared{Cluster: 1}, a}.With(old).With(a)
+	edited := ordered.Edit(b)
+	second := ordered.Follow(edited.Shared, 1).Edit(b)
+	confirmed := second.Order(b, []string{"backup-retention"})
+
+	for name, test := range map[string]struct {
+		got  State
+		want Settings
+	}{
+		"A, B, A":                     {edited.Edit(a), a},
+		"A, B, A, B":                  {edited.Edit(a).Edit(b), b},
+		"A, B, C, A":                  {edited.Edit(c).Edit(a), a},
+		"one flag at a time":          {edited.Edit(with("a", 2)).Edit(a), a},
+		"on a second member with B":   {second.Edit(a), a},
+		"the other members follow":    {second.Follow(edited.Edit(a).Shared, 1), a},
+		"one flag was edited again":   {edited.Follow(second.Edit(with("c", 2)).Shared, 1).Edit(a), with("c", 30)},
+		"on a member without B":       {State{}.Follow(edited.Shared, 1).Edit(a), b},
+		"to before the last order":    {edited.Edit(old), b},
+		"after an order":              {edited.With(b).Edit(a), b},
+		"after an order on the other": {edited.Follow(confirmed.Shared, 1).Edit(a), b},
+	} {
+		if !reflect.DeepEqual(test.got.Settings, test.want) {
+			t.Errorf("%s: got %+v, want %+v", name, test.got.Settings, test.want)
+		}
+	}
+	if got := edited.WithoutSecrets().Edited.In(Settings{Bucket: a.Bucket}); got != nil {
+		t.Errorf("got a hash of %s, with which a weak secret could be guessed", got)
 	}
 }
 
