@@ -15,6 +15,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/site"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
@@ -48,7 +49,7 @@ func TestBackupFollowsTheLastOrder(t *testing.T) {
 			m.enable(0, m.newOrder())
 			steps := []func(i int){
 				m.enableNew, m.enableOld, m.changeFlags, m.disable, m.restart, m.rerun, m.rerun, m.join, m.join,
-				m.missOrder, m.restore, m.takeBack,
+				m.missOrder, m.restore, m.takeBack, m.rollBack,
 			}
 			for range 16 {
 				step, i := m.random.IntN(len(steps)), m.random.IntN(len(m.members))
@@ -118,6 +119,19 @@ func (m *backupModel) takeBack(i int) {
 	m.changeFlags(i)
 	m.check()
 	m.edit(i, before)
+}
+
+// rollBack undoes a change as limpet config set --restart does after Ctrl-C. The old flags may be outdated or empty.
+func (m *backupModel) rollBack(i int) {
+	cfg, before := m.members[i].cfg.Config, m.want
+	stored := sharedbackup.Stored(&cfg, "")
+	m.changeFlags(i)
+	m.check()
+
+	m.restartWith(i, cfg.Backup)
+	mustDo(m.T, adminOf(m.T, cfg.DataDir).ShareBackup(m.Context(), stored.AsRollback()))
+	m.want = before
+	m.edited = nil
 }
 
 func (m *backupModel) disable(i int) {
@@ -211,6 +225,16 @@ func TestBackupEditIsTakenBack(t *testing.T) {
 		m.enableNew(0)
 		m.check()
 		m.takeBack(0)
+		m.check()
+	})
+}
+
+func TestRollbackOnAMemberWithoutBackupFlags(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := &backupModel{T: t, members: startThree(t)}
+		m.enableNew(0)
+		m.check()
+		m.rollBack(1)
 		m.check()
 	})
 }

@@ -1,6 +1,8 @@
 package change
 
 import (
+	"context"
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -8,6 +10,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
+	"limpet/server"
 )
 
 // EndsBackupText says that the backup in a place ends, since the cluster gets another one.
@@ -36,6 +39,22 @@ func (c *Change) warnOfBackup(o Options) {
 	if moves && shared.Place != "" {
 		c.warn(EndsBackupText, shared.Place)
 	}
+}
+
+// undoBackup gives the cluster its backup settings back. The member may have shared the new ones before the rollback.
+func (r *run) undoBackup(ctx context.Context) error {
+	isUndone := func() bool {
+		return reflect.DeepEqual(sharedbackup.Stored(&r.old, r.file).Settings, r.oldBackup.Settings)
+	}
+	if r.oldBackup.Number == 0 || reflect.DeepEqual(r.oldBackup.Own, sharedbackup.OwnSettings(&r.next)) || isUndone() {
+		return nil
+	}
+
+	err := server.AdminOf(r.old.DataDir).ShareBackup(ctx, r.oldBackup.AsRollback())
+	if !isUndone() {
+		return errors.Join(errors.New("the cluster may keep the new backup settings: see limpet backup flags"), err)
+	}
+	return nil
 }
 
 // IsBackupInEffect reports whether Apply would change nothing, and the member has started with these backup flags.

@@ -2,6 +2,7 @@ package change
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -13,6 +14,7 @@ import (
 
 	"limpet/cli/printer"
 	"limpet/internal/fileutil"
+	"limpet/internal/member/sharedbackup"
 	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/systemd"
@@ -27,10 +29,13 @@ type run struct {
 	wasRunning bool
 	hasStopped bool         // the service was told to stop or to restart
 	removeOld  func() error // nil unless the data has moved
+
+	oldBackup sharedbackup.State // before the change
 }
 
 func (r *run) apply(ctx context.Context) error {
 	putBack := r.saveFiles()
+	r.oldBackup = sharedbackup.Stored(&r.old, r.file)
 	err := r.write(ctx)
 	if err != nil && r.differs {
 		if undoErr := r.undo(context.WithoutCancel(ctx), putBack); undoErr != nil {
@@ -89,7 +94,7 @@ func (r *run) undo(ctx context.Context, putBack func() error) error {
 	if !r.wasRunning {
 		return r.Service.Stop(ctx)
 	}
-	return r.restart(ctx, true)
+	return cmp.Or(r.restart(ctx, true), r.undoBackup(ctx))
 }
 
 // prepare makes all that the next settings need, and takes away nothing that the old ones need.

@@ -2,6 +2,7 @@ package sharedbackup
 
 import (
 	"cmp"
+	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -92,8 +93,24 @@ func (s State) refusing(retired Retired, next Settings) Settings {
 	return kept
 }
 
-// Order returns s after an order to use the values that own has for some flags, also if they are retired.
+// AsRollback returns a word that Order takes in place of flags. It orders the return to s, unless another order has
+// come since s was in force. Old flags cannot say that, if the member had its settings from the others.
+func (s Settings) AsRollback() string {
+	word, _ := json.Marshal(s) // it has only strings, numbers and booleans
+	return string(word)
+}
+
+// Order returns s after an order to use the values that own has for some flags, also if they are retired. flags must
+// not be empty.
 func (s State) Order(own Settings, flags []string) State {
+	var before Settings
+	if json.Unmarshal([]byte(flags[0]), &before) == nil && s.Edited != "" && s.Edited.Add(before) == s.Edited {
+		if before.Place == s.Place { // no member uploads in clear to a backup that is encrypted
+			before.PublicKey = cmp.Or(before.PublicKey, s.PublicKey)
+		}
+		return s.With(before)
+	}
+
 	ordered := Settings{}.taking(own, flags).marks()
 	s.Retired = s.Retired.without(func(flag, mark string) bool { return ordered[flag] == mark })
 	s.Own = s.Own.taking(Settings{}, flags)

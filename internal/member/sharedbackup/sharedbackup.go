@@ -114,7 +114,7 @@ func Load(c *settings.Config) State {
 	case s.Retired == "" && s.PublicKey == s.Own.PublicKey:
 		return State{}
 	case !s.Retired.HasPlace(s.Own.Place):
-		s.Shared = Shared{Settings: s.Ended(), Number: 1, Retired: s.Retired}
+		s.Shared = Shared{Settings: s.Ended(), Number: 1, Retired: s.Retired, Edited: s.Edited}
 	}
 	s.Own = OwnSettings(c)
 	return s
