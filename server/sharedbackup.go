@@ -17,6 +17,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
+	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/shell"
 	"limpet/internal/site"
@@ -66,7 +67,6 @@ func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedb
 	}
 	// Without an answer, a changed flag could bring outdated values of the other settings back.
 	if len(answers) > 0 || len(others) == 0 || change != nil {
-		b.warnOfRetiredFlags(next)
 		next = next.Edit(b.own)
 		defer b.isInformed.Store(true)
 	}
@@ -106,14 +106,6 @@ func (b *continuousBackup) isRehearsalWith(s sharedbackup.State) bool {
 	return id.Site.IsTrial && !id.Site.IsGuessed && b.own.Place == "" && s.Cluster != site.ID(id.Cluster())
 }
 
-// warnOfRetiredFlags logs a change of flags that Edit ignores.
-func (b *continuousBackup) warnOfRetiredFlags(s sharedbackup.State) {
-	if flags := s.Refused().In(b.own); s.Number != 0 && flags != nil && !reflect.DeepEqual(s.Own, b.own) {
-		b.log.Warn("the cluster has replaced the values of these flags; only limpet backup enable, or "+
-			"limpet config set --restart, brings them back", "flags", strings.Join(flags, ","))
-	}
-}
-
 // shareBackup implements Admin.ShareBackup.
 func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
 	a.action(func(ctx context.Context) error {
@@ -133,6 +125,7 @@ func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
 
 // addHealth lets a report compare the backup settings of the members.
 func (b *continuousBackup) addHealth(h *cluster.Health) {
+	b.addUnusedFlags(h)
 	running := b.running.Load()
 	if running == nil {
 		return
@@ -145,11 +138,32 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 		kind = kind.Run(finding.EnableBackup(p.Place) + " --backup-include " + shell.Word(list))
 		h.Findings = append(h.Findings, kind.New("The backup does not include "+list+" from "+finding.ThisMember+"."))
 	}
-	shared := b.shared.Load()
-	hasOtherFlags := cmp.Or(b.own.Place, p.Place) != p.Place || cmp.Or(b.own.PublicKey, p.PublicKey) != p.PublicKey
-	if shared.Place != "" && hasOtherFlags {
-		h.Findings = append(h.Findings, finding.BackupFlagsUnused.Run(finding.EnableBackup(p.Place)).Finding)
-	}
-	h.SharesBackup = shared.Place != ""
+	h.SharesBackup = b.shared.Load().Place != ""
 	h.SetBackupKey(p.PublicKey)
+}
+
+// addUnusedFlags reports the backup flags of this member that are not in force. A key may have been replaced after a
+// theft. So the command of the finding keeps the cluster's values, and no text has the member's key.
+func (b *continuousBackup) addUnusedFlags(h *cluster.Health) {
+	shared := b.shared.Load()
+	if shared == nil || shared.Number == 0 {
+		return
+	}
+
+	var unused []string
+	own := settings.BackupFlags(settings.BackupOfRecord(&b.own.Backup))
+	placeholders := map[string]string{"backup-public-key": "KEY", "s3-access-key": "ID"}
+	for _, flag := range b.own.Differences(shared.Settings) {
+		if value := cmp.Or(placeholders[flag], own[flag], b.cfg.Given.Flags[flag]); value != "" { // else a default
+			unused = append(unused, "--"+flag, value)
+		}
+	}
+
+	kind := finding.BackupFlagsUnused.Run(finding.EnableBackup(cmp.Or(shared.Place, b.own.Place)))
+	if shared.Place == "" && b.own.Place != "" {
+		h.Findings = append(h.Findings, kind.Advise("The backup is turned off. To turn it on, run:").Finding)
+	} else if shared.Place != "" && unused != nil {
+		order := "To use them for all members, run `limpet config set --restart " + shell.Line(unused...) + "` there. "
+		h.Findings = append(h.Findings, kind.Advise(order+kind.Remedy).Finding)
+	}
 }

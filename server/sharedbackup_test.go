@@ -2,6 +2,7 @@ package server
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"limpet/archive"
@@ -94,4 +95,42 @@ func testBackupIsSetOnce(t *testing.T) {
 			t.Errorf("%s encrypts its snapshots with the retired key %q", m.cfg.Name, got)
 		}
 	}
+}
+
+func TestUnusedBackupFlagsAreReported(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		m := &backupModel{T: t, members: []*member{start(t, newConfig(t))}}
+		report := func() finding.Finding {
+			m.check()
+			all := m.members[0].local.Report(t.Context()).Findings
+			if i := slices.IndexFunc(all, finding.BackupFlagsUnused.Matches); i >= 0 {
+				return all[i]
+			}
+			return finding.Finding{}
+		}
+		m.enableNew(0)
+		m.enableNew(0)
+		if f := report(); f.ID != "" {
+			t.Errorf("with the settings in force: got %+v", f)
+		}
+
+		flags := m.want.Backup
+		flags.Retention = m.past[0].Retention
+		m.restartWith(0, flags)
+		f := report()
+		if !strings.Contains(f.Remedy, "`limpet config set --restart --backup-retention 10`") {
+			t.Errorf("with a replaced retention: got %+v, want the command that brings it back", f)
+		}
+
+		m.restartWith(0, m.past[0].Backup)
+		f = report()
+		if f.Command != finding.EnableBackup(m.want.Place) || strings.Contains(f.Remedy, m.past[0].PublicKey) {
+			t.Errorf("with a replaced key: got %+v, want no command that has it", f)
+		}
+
+		m.disable(0)
+		if f := report(); f.Command != finding.EnableBackup(m.past[0].Place) {
+			t.Errorf("with a disabled backup: got %+v, want the command that enables it", f)
+		}
+	})
 }

@@ -259,8 +259,8 @@ var (
 			Advise("Give each cluster its own --cluster-name, so that a restore can tell them apart. Then run:").
 			Run("limpet backup accept")
 	BackupFlagsUnused = declare("backup-flags-unused", Backup, Note).
-				saying("The settings of " + ThisMember + " name a backup destination or key that was replaced.").
-				Advise("These settings have no effect. To update them, run this on that node:")
+				saying("Some backup settings of " + ThisMember + " have no effect, since the cluster has others.").
+				Advise("To replace them by the cluster's, run this on that node:")
 	BackupLacksToken = declare("backup-lacks-token", Backup, Warning).Advise("Add the k3s token and certificates to " +
 		"an encrypted backup:")
 	BackupLacksFiles = declare("backup-lacks-files", Backup, Warning).follows(BackupStopped, BackupError).

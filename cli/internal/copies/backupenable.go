@@ -118,6 +118,8 @@ type backupEnabler struct {
 	old    server.Config   // of the installed member
 	report *cluster.Report // the latest one
 
+	hasUnusedFlag bool // the configuration file has an interval or a retention that is not in force
+
 	place   string
 	store   backup.S3
 	objects backup.Objects
@@ -210,7 +212,8 @@ func (e *backupEnabler) needsNoFlags() bool {
 	next.Backup.Place, next.Snapshots.S3 = e.place, e.store
 	shared := sharedbackup.Stored(&e.old, e.change.Service.Config)
 	hasFiles := e.old.K3s && !e.c.IsSet("backup-include")
-	return hasFiles && shared.Own.Place+shared.Own.PublicKey == "" && shared.PublicKey == e.publicKey &&
+	hasNoFlags := shared.Own.Place+shared.Own.PublicKey == "" && !e.hasUnusedFlag
+	return hasFiles && hasNoFlags && shared.PublicKey == e.publicKey &&
 		shared.Bucket == sharedbackup.OwnSettings(&next).Bucket && !e.c.IsSet("s3-timeout")
 }
 
@@ -232,6 +235,7 @@ func (e *backupEnabler) begin() (err error) {
 		// A value in the file that the member does not use has been replaced by the cluster's.
 		inUse := settings.BackupFlags(e.old.Backup)[name]
 		if inUse != settings.BackupFlags(inFile.Backup)[name] {
+			e.hasUnusedFlag = e.hasUnusedFlag || e.change.Value(name) != ""
 			e.change.Unset(name)
 		}
 		value := cmp.Or(server.ClusterBackupFlags(e.report)[name], inUse)

@@ -34,8 +34,7 @@ func (s State) set(next Settings, number int64) State {
 		unused := Settings{}.taking(s.Own, []string{"backup", "backup-public-key", bucketFlag})
 		s.Retired = s.Retired.Add(s.Settings).Add(unused)
 	}
-	inUse := next.marks()
-	s.Retired = s.Retired.without(func(flag, mark string) bool { return inUse[flag] == mark })
+	s.Retired = s.Retired.except(next)
 	s.Settings, s.Number = next, number
 	return s
 }
@@ -111,8 +110,7 @@ func (s State) Order(own Settings, flags []string) State {
 		return s.With(before)
 	}
 
-	ordered := Settings{}.taking(own, flags).marks()
-	s.Retired = s.Retired.without(func(flag, mark string) bool { return ordered[flag] == mark })
+	s.Retired = s.Retired.except(Settings{}.taking(own, flags))
 	s.Own = s.Own.taking(Settings{}, flags)
 	s = s.Edit(own)
 	if s.Edited != "" { // the other members must learn of the order, also if the values are in force already

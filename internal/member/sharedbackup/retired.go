@@ -1,6 +1,7 @@
 package sharedbackup
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -46,6 +47,12 @@ func (r Retired) without(matches func(flag, mark string) bool) Retired {
 	}), " "))
 }
 
+// except returns r without the values of s.
+func (r Retired) except(s Settings) Retired {
+	marks := s.marks()
+	return r.without(func(flag, mark string) bool { return marks[flag] == mark })
+}
+
 // In returns the flags whose values in s are retired, sorted.
 func (r Retired) In(s Settings) (flags []string) {
 	for flag, mark := range s.marks() {
@@ -55,6 +62,13 @@ func (r Retired) In(s Settings) (flags []string) {
 	}
 	slices.Sort(flags)
 	return flags
+}
+
+// Differences returns the flags for which s has a value that other does not have, sorted. Credentials count only if
+// both have some, since a member may use its own.
+func (s Settings) Differences(other Settings) []string {
+	other.Bucket = cmp.Or(other.Bucket, s.Bucket)
+	return Retired("").Add(s).except(other).In(s)
 }
 
 // HasPlace reports whether the cluster has ended its backup in a place, which must be spelled as by backup.FullPlace.
