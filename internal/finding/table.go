@@ -143,7 +143,8 @@ var (
 	CatchingUp = declare("catching-up", Members, Note).Advise("Wait until that member has stored and verified " +
 		"its copy of the database.")
 	VersionsDiffer = declare("versions-differ", Members, Note).
-			Advise("Upgrade the older members, one at a time. Before each upgrade, run:").Run("limpet member can-stop")
+			Advise("Upgrade the older members, one at a time. Before each upgrade, run:").
+			Run("limpet member can-stop --ignore-k3s")
 	MoreVoters = declare("more-voters", Members, Note).
 			Advise("If nodes of another site have joined, remove them, and give each site its own --cluster-name. " +
 			"If the cluster has grown, raise --bootstrap-expect.")
