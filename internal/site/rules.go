@@ -17,7 +17,8 @@ type Cluster struct {
 	Recovered   ID    `json:"recovered,omitempty"` // limpet recover has made it of this cluster
 	Revision    int64 `json:"revision,omitempty"`  // 0: unknown
 
-	// IsStandalone means that it has one member, and no cluster name.
+	// IsStandalone means that it has one member and no cluster name, and was neither recovered nor restored from a
+	// cluster of several.
 	IsStandalone bool `json:"-"`
 	// HasGrown means that it is the own cluster, with members that were added after the own data was copied.
 	HasGrown bool `json:"-"`

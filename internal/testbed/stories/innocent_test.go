@@ -242,6 +242,28 @@ func TestStandaloneBoardsStayApart(t *testing.T) {
 	})
 }
 
+// TestFirstBoardJoinsTheSurvivor sets the first board up again with its original settings, which have no --join.
+func TestFirstBoardJoinsTheSurvivor(t *testing.T) {
+	for name, revive := range map[string]func(*ownerStory, *board){
+		"recovered": (*ownerStory).recover, "restored": (*ownerStory).restore,
+	} {
+		t.Run(name, func(t *testing.T) {
+			tellCase(t, grown, func(s *ownerStory) {
+				first, survivor := s.site[0], s.site[1]
+				s.switchOffAll()
+				revive(s, survivor)
+				s.awaitServing(survivor)
+
+				s.putInNewCard(first)
+				s.awaitServing(first, survivor)
+				if s.clusterOf(first) != s.clusterOf(survivor) {
+					s.violation("%s has started a second cluster", first.name)
+				}
+			})
+		})
+	}
+}
+
 // TestNoteHoldsOnlyItsService empties all boards, and starts the first one in another way.
 func TestNoteHoldsOnlyItsService(t *testing.T) {
 	for name, change := range map[string]func(*server.Config){
