@@ -42,6 +42,7 @@ func runEtcdctlV2(args []string) (code int, done bool) {
 		return 0, false
 	case err == nil && name == "member list":
 		return printV2Members(flags), true
+	case err == nil && name == "get" && isOnlyInV3(args, flags): // put has no v2 form, and writes to v3
 	case err == nil && v2Methods[name] != "":
 		return runV2KeyCommand(name, flags), true
 	}

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
 // v2Methods has the HTTP method of each v2 command for keys.
@@ -81,6 +82,31 @@ func runV2KeyCommand(name string, flags etcdctlFlags) int {
 		fmt.Println(node.Value)
 	}
 	return 0
+}
+
+// isOnlyInV3 reports whether the get command in args finds a key with the v3 API, and no value with the v2 API.
+func isOnlyInV3(args []string, flags etcdctlFlags) bool {
+	isV3, _ := etcdctlCanParse(args)
+	answer, err := callV2(flags, http.MethodGet, v2KeyTarget(flags), nil)
+	hasValue := err == nil && !answer.Node.Dir
+	if !isV3 || hasValue || errors.As(err, new(*url.Error)) { // without an answer, v2 may have the key
+		return false
+	}
+
+	mc, err := flags.client()
+	if err != nil {
+		return false
+	}
+	client, err := mc.EtcdClient(mc.Endpoints...)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = client.Close() }()
+
+	ctx, cancel := context.WithTimeout(context.Background(), mc.Timeout)
+	defer cancel()
+	found, err := client.Get(ctx, flags.Arg(0), clientv3.WithRange(flags.Arg(1)), clientv3.WithCountOnly())
+	return err == nil && found.Count > 0
 }
 
 // v2KeyTarget returns the path and query for a command's key and flags.
