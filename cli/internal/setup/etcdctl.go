@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -88,7 +89,7 @@ func addMemberFlags(args []string) ([]string, error) {
 	if len(args) == 0 || slices.ContainsFunc(args, func(a string) bool { return slices.Contains(wordsWithoutMember, a) }) {
 		err = nil
 	} else if err == nil {
-		err = mc.CheckListening(mc.Endpoints...)
+		err = awaitListening(mc, args)
 		if err == nil && len(found) == 0 {
 			err = connect.CheckPlain(mc.Endpoints, etcdctlHasTLSFlags(args))
 		}
@@ -107,6 +108,18 @@ func addMemberFlags(args []string) ([]string, error) {
 		}
 	}
 	return append(found, args...), nil
+}
+
+// awaitListening waits for an endpoint until the longer of etcdctl's timeouts has passed. The server may be about to
+// start, as another user or on another machine.
+func awaitListening(mc *connect.Client, args []string) error {
+	dial, _ := time.ParseDuration(etcdctlFlagValue(args, "dial-timeout")) // etcdctl reports an invalid value
+	call, _ := time.ParseDuration(etcdctlFlagValue(args, "command-timeout"))
+	for end := time.Now().Add(cmp.Or(max(dial, call), etcdctlTimeout)); ; time.Sleep(100 * time.Millisecond) {
+		if err := mc.CheckListening(mc.Endpoints...); err == nil || time.Now().After(end) {
+			return err
+		}
+	}
 }
 
 // etcdctlHasTLSFlags reports whether args or variables may make etcdctl use TLS for an endpoint without a scheme.

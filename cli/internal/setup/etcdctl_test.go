@@ -1,12 +1,14 @@
 package setup
 
 import (
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"go.etcd.io/etcd/etcdctl/v3/ctlv3"
@@ -42,6 +44,40 @@ func TestEtcdctlMisspelt(t *testing.T) {
 		if args, err := addMemberFlags(strings.Fields(line)); err != nil || strings.Join(args, " ") != line {
 			t.Errorf("%s: got %q, %v, want the same line", line, args, err)
 		}
+	}
+}
+
+func TestEtcdctlWaitsForALateServer(t *testing.T) {
+	cleanEnv(t)
+	for _, c := range []struct {
+		flags   string
+		delay   time.Duration
+		isFound bool
+	}{
+		{"", 3 * time.Second, true},
+		{"--dial-timeout 9s", 7 * time.Second, true},
+		{"--dial-timeout 1s --command-timeout=9s", 7 * time.Second, true},
+		{"--command-timeout 1s", 7 * time.Second, false},
+	} {
+		socket := filepath.Join(sim.TempDir(t), "s")
+		testtime.Simulate(t, func(t *testing.T) {
+			result := make(chan error, 1)
+			// Owner: this test; ends with the timeout.
+			go func() {
+				_, err := addMemberFlags(strings.Fields("get a --endpoints unix://" + socket + " " + c.flags))
+				result <- err
+			}()
+
+			time.Sleep(c.delay)
+			listener, err := net.Listen("unix", socket)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = listener.Close() }()
+			if err := <-result; (err == nil) != c.isFound {
+				t.Errorf("%+v: got %v", c, err)
+			}
+		})
 	}
 }
 
