@@ -17,17 +17,17 @@ import (
 	"limpet/internal/member/settings"
 )
 
-// checkClusterEndpoints runs before etcdctl endpoint --cluster, which calls each advertised client URL. By default all
+// checkClusterEndpoints runs before a command with --cluster, which calls each advertised client URL. By default all
 // members advertise loopback, so etcdctl calls the local member each time. The cluster's report does not depend on
 // those URLs. If endpoint health would miss a fault, this function prints the result instead, and ok is false.
 // Otherwise it returns the arguments for etcdctl.
 func checkClusterEndpoints(args []string) (_ []string, ok bool) {
 	cmd, rest, err := etcdctlTree().Find(args)
-	if err != nil || !strings.HasPrefix(cmd.CommandPath(), "etcdctl endpoint ") || cmd.ParseFlags(rest) != nil {
+	if err != nil || cmd.ParseFlags(rest) != nil {
 		return args, true
 	}
 	flags := etcdctlFlags{cmd.Flags()}
-	if !flags.isOn("cluster") || flags.value("discovery-srv") != "" {
+	if flags.Lookup("cluster") == nil || !flags.isOn("cluster") || flags.value("discovery-srv") != "" {
 		return args, true
 	}
 	began := time.Now()
@@ -52,12 +52,17 @@ func checkClusterEndpoints(args []string) (_ []string, ok bool) {
 			missed = append(missed, m.Name)
 		}
 	}
-	if hasOnlyUnusableLoopback(r) {
+
+	isDefrag := cmd.Name() == "defrag"
+	switch {
+	case isDefrag && len(missed) > 0:
+		fmt.Fprintf(os.Stderr, "warning: this may not defragment %s, whose client URLs are loopback or shared. "+
+			"Run etcdctl defrag on each node instead\n", strings.Join(missed, ", "))
+	case !isDefrag && hasOnlyUnusableLoopback(r):
 		fmt.Fprintln(os.Stderr, "note: the members advertise loopback URLs that do not work here, so only the "+
 			"current endpoint is shown. To see all members, run: limpet status")
 		return append(slices.Clone(args), "--cluster=false"), true
-	}
-	if len(missed) > 0 {
+	case len(missed) > 0:
 		fmt.Fprintf(os.Stderr, "note: the rows may repeat one member, because the client URLs of %s are loopback or "+
 			"shared. To see all members, run: limpet status\n", strings.Join(missed, ", "))
 	}

@@ -1,6 +1,12 @@
 package setup
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,5 +32,35 @@ func TestLacksOwnEndpoint(t *testing.T) {
 		if got := lacksOwnEndpoint(r, m); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
+	}
+}
+
+func TestDefragNamesTheMembersThatItMisses(t *testing.T) {
+	cleanEnv(t)
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		urls := []string{"http://" + r.Host}
+		_ = json.NewEncoder(w).Encode(cluster.Report{Member: "1", Members: []cluster.MemberReport{
+			{ID: "1", Name: "board1", ClientURLs: urls}, {ID: "2", Name: "board2", ClientURLs: urls},
+		}})
+	}))
+	defer member.Close()
+
+	notes, err := os.Create(filepath.Join(t.TempDir(), "notes"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	stderr := os.Stderr
+	os.Stderr = notes
+	defer func() {
+		os.Stderr = stderr
+		_ = notes.Close()
+	}()
+
+	args := []string{"defrag", "--cluster", "--endpoints", member.URL}
+	if got, ok := checkClusterEndpoints(args); !ok || !slices.Equal(got, args) {
+		t.Errorf("got %q and %v, want the same command", got, ok)
+	}
+	if said := fileContent(t, notes.Name()); !strings.Contains(said, "board2") || strings.Contains(said, "board1") {
+		t.Errorf("got %q, want a note about board2 only", said)
 	}
 }
