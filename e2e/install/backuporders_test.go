@@ -57,3 +57,18 @@ func TestBackupChangesOnlyByOrder(t *testing.T) {
 	own := a.Must(`sed -n 's/.*"cluster_id": *"\([0-9a-f]*\)".*/\1/p' /var/lib/limpet/limpet.json`)
 	a.Must("find " + next + " -name '*_base_*' ! -path '*" + own + "*' -delete; limpet backup verify" + withKey)
 }
+
+// TestJoinWithABackupInSrv joins by the printed line. By default, a service may write only below /mnt and /media.
+func TestJoinWithABackupInSrv(t *testing.T) {
+	t.Parallel()
+	all, from := newBoardsForBackup(t, 2, "--bind="+openTempDir(t)+":/srv/nas"), new(Mirror)
+	a, b := all[0], all[1]
+	said := a.AsUser(from, "sh install.sh --backup-interval 1s --backup /srv/nas/limpet").MustSucceed()
+	join := strings.Replace(printedLine(t, said, joinText), "=TOKEN", "="+a.Must("limpet token show"), 1)
+	b.AsUser(from, join).MustSucceed()
+	a.waitMembers(2)
+
+	b.waitOutput("ls /srv/nas/limpet", "cluster-")
+	b.Must("nsenter --mount --target " + b.Unit("limpet", "MainPID") +
+		" --setuid $(id -u limpet) --setgid $(id -g limpet) touch /srv/nas/limpet/written")
+}
