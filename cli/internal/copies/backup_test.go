@@ -76,6 +76,36 @@ func TestBackupCommands(t *testing.T) {
 	wantRefusal(t, "is incomplete", "backup", "verify", "--from", place)
 }
 
+func TestVerifyAMirrorInAFormerDestination(t *testing.T) {
+	cleanEnv(t)
+	dir, former, current := sim.TempDir(t), sim.TempDir(t), sim.TempDir(t)
+	enable := func(place string) (stop func()) {
+		at, stop := runMember(t, dir, func(c *server.Config) {
+			c.Backup.Place, c.Backup.Interval = place, shortestInterval
+		})
+		if err := server.AdminOf(dir).ShareBackup(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		mustRun(t, "put", "a", place, "--endpoints", at)
+		testtime.Until(t, "the upload", func() bool {
+			value, _ := limpet("get", "a", "--place", place)
+			report := mustRun(t, "status", "-o", "json", "--endpoints", at)
+			return strings.Contains(value, place) && strings.Contains(report, "base_object")
+		})
+		return stop
+	}
+	enable(former)()
+	enable(current)
+
+	verify := []string{"backup", "verify", "--place", former, "--data-dir", dir}
+	wantRefusal(t, "no longer uploads", verify...)
+
+	testtime.Until(t, "a copy during which no file is renamed", func() bool {
+		return os.RemoveAll(former) == nil && os.CopyFS(former, os.DirFS(current)) == nil
+	})
+	mustRun(t, verify...)
+}
+
 func TestBadBackupSettings(t *testing.T) {
 	cleanEnv(t)
 	for flags, want := range map[string]string{

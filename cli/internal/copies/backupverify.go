@@ -17,8 +17,10 @@ import (
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
+	"limpet/cluster"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/plural"
+	"limpet/server"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
@@ -89,11 +91,24 @@ func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archiv
 			"To check another cluster, give --cluster:%s", place, id.ClusterID, backupplace.LinesText(all))
 	case i < 0:
 		return all, nil
-	case sharedbackup.Stored(&cfg, "").Retired.HasPlace(full):
+	case sharedbackup.Stored(&cfg, "").Retired.HasPlace(full) && !isMirror(c.Context, all[i], cfg.DataDir, full):
 		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so it may lack the newest "+
 			"changes. To check it anyway, add --cluster %s", place, all[i].Cluster())
 	}
 	return all[i : i+1], nil
+}
+
+// isMirror reports whether l, in the place full, has the base that the cluster's present backup builds on. Revisions
+// cannot tell that: under steady writes, even a fresh mirror is behind.
+func isMirror(ctx context.Context, l *archive.Line, dataDir, full string) bool {
+	r, err := server.AdminOf(dataDir).Report(ctx)
+	return err == nil && slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
+		if m.Backup == nil || m.Backup.BaseObject == "" || m.Backup.FullPlace == full {
+			return false
+		}
+		_, err := l.Place().Read(ctx, m.Backup.BaseObject, 1)
+		return err == nil
+	})
 }
 
 // isReplaced reports whether a restore has replaced the cluster of l, whose backup then gets no further files.
