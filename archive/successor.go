@@ -18,7 +18,7 @@ import (
 // long as none has gone on.
 //
 // Nothing else can decide this. An unrelated cluster may have the same host names and higher revisions, and clocks can
-// be wrong.
+// be wrong. They only serve to pass over a copy that has itself found its data to be outdated: see isOutlivedBy.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
 var ErrNoSuccessor = errors.New("limpet cannot tell which one is current")
@@ -184,7 +184,7 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !l.isUnused(len(settings) > 0) {
+		if !l.isUnused(len(settings) > 0) && !slices.ContainsFunc(lines, l.isOutlivedBy) {
 			used, ids = append(used, l), append(ids, strings.TrimSpace(l.Cluster()+" "+l.label.Name))
 		}
 		if l.replaced == nil && l.label.OlderThan == "" {
@@ -233,6 +233,20 @@ func (l *Line) isUnused(hasSettings bool) bool {
 		}
 	}
 	return len(revisions) == 1 || len(revisions) == 0 && !hasSettings
+}
+
+// isOutlivedBy reports whether l began as an older copy of original, and original was written later than l. The label
+// has no OlderThan once an operator has accepted the copy.
+func (l *Line) isOutlivedBy(original *Line) bool {
+	isCopy := l.label.OlderThan == original.Cluster() && !namesDiffer(l.label.Name, original.label.Name)
+	return isCopy && original.lastWriteMs() > l.lastWriteMs()
+}
+
+func (l *Line) lastWriteMs() (latest int64) {
+	for _, o := range l.objects {
+		latest = max(latest, o.latest)
+	}
+	return latest
 }
 
 func (l *Line) replacesAll(all []*Line) bool {

@@ -31,6 +31,38 @@ func TestCopyIsNoSuccessorWhileTheOriginalGoesOn(t *testing.T) {
 	}
 }
 
+// TestSpareCardWasTried starts an old image once, while the original stays in use.
+func TestSpareCardWasTried(t *testing.T) {
+	clones := newClones(t, 2, 1)
+	original, spare := clones[0], clones[1]
+	now := spare.now
+	write := func(c *testCluster) {
+		now = now.Add(time.Hour)
+		c.now = now
+		c.put("a", now.String())
+		c.ship()
+	}
+
+	write(original)
+	for range 2 {
+		write(spare)
+		if line, err := Successor(t.Context(), original.place); !errors.Is(err, ErrNoSuccessor) {
+			t.Fatalf("the spare has the last write: got %v and %v, want a refusal", line, err)
+		}
+
+		write(original)
+		line, err := Successor(t.Context(), original.place)
+		if err != nil || line.Cluster() != "abc" || line.Ancestors() != "" {
+			t.Fatalf("the original has the last write: got %v and %v, want abc without ancestors", line, err)
+		}
+	}
+
+	original.restoredAs(1, "abc")
+	if line, err := Successor(t.Context(), original.place); err != nil || line.Cluster() != "1" {
+		t.Errorf("after a restore: got %v and %v, want 1", line, err)
+	}
+}
+
 func TestSuccessorFollowsOnlyARecordedChain(t *testing.T) {
 	// The clusters have the IDs 1, 2 and so on, and are written as NAME<FROM. "all" is the note of v0.3.0.
 	for _, row := range []struct{ clusters, name, want string }{
