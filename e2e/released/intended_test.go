@@ -4,7 +4,7 @@ import "strings"
 
 // intendedDifferences lists differences from a release that correct an error in it. The key is the start of a
 // difference's name in the tests, the value is the reason. Programs that relied on correct behaviour must not
-// be affected.
+// be affected. A change that an upgrade step asks scripts to follow is a break, and does not belong here.
 var intendedDifferences = map[string]string{
 	"limpet server --corrupt-check-time":                   "it had no effect, and members that differ were not found; 0 still means never",
 	"limpet server --experimental-corrupt-check-time":      "the same flag",
@@ -18,6 +18,18 @@ var intendedDifferences = map[string]string{
 	"limpet server --name":           "only the help has changed: it did not say that the default is the hostname",
 	"limpet restore --name":          "the same",
 	"limpet snapshot restore --name": "the same",
+
+	// Steps of the scripts. The key begins with the release that has the wrong result.
+	withAncestors + " settings: A again":                          "it kept a value that was taken back",
+	withAncestors + " variables: etcdctl get under ETCDCTL_API=2": "get did not find what put had stored",
+
+	withSiteFiles + " settings: rollback: is_as_before": "the rollback kept the new key",
+	withAncestors + " settings: rollback: is_as_before": "the same",
+
+	withSiteFiles + " settings: old flags after an order": "an old install command undid the owner's order",
+	withSiteFiles + " variables: v2 answers":              "it ignored ETCDCTL_API=2, and v0.6.0 obeys it",
+
+	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 
 // isIntended reports whether a difference is intended.
