@@ -38,6 +38,7 @@ const (
 	flushPath  = "/flush"
 	filesPath  = "/backup/files"
 	endPath    = "/backup/end"
+	undoPath   = "/backup/rollback"
 	offPath    = "/backup/disable"
 	sharePath  = "/backup/share"
 	acceptPath = "/backup/accept"
@@ -98,6 +99,7 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+sharePath, a.shareBackup)
 	mux.HandleFunc("POST "+endPath, a.backupAction((*continuousBackup).end))
+	mux.HandleFunc("POST "+undoPath, a.rollBackBackup)
 	mux.HandleFunc("POST "+offPath, a.backupAction((*continuousBackup).disable))
 	mux.HandleFunc("POST "+acceptPath, a.action(a.acceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)

@@ -17,6 +17,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/bugreport"
+	"limpet/internal/member/sharedbackup"
 	"limpet/server/datadir"
 )
 
@@ -108,6 +109,16 @@ func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) 
 func (a *Admin) ShareBackup(ctx context.Context, flags ...string) error {
 	_, err := a.send(ctx, http.MethodPost, sharePath+"?"+url.Values{"flag": flags}.Encode())
 	return err
+}
+
+// RollBackBackup gives the cluster the backup settings that it had before an edit of flags. It does nothing if an
+// order has come since.
+func (a *Admin) RollBackBackup(ctx context.Context, before sharedbackup.Settings) error {
+	content, err := json.Marshal(before)
+	if err != nil {
+		return err
+	}
+	return a.call(ctx, http.MethodPost, undoPath, content, new(cluster.Report))
 }
 
 // EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.

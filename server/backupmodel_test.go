@@ -129,7 +129,7 @@ func (m *backupModel) rollBack(i int) {
 	m.check()
 
 	m.restartWith(i, cfg.Backup)
-	mustDo(m.T, adminOf(m.T, cfg.DataDir).ShareBackup(m.Context(), stored.AsRollback()))
+	mustDo(m.T, adminOf(m.T, cfg.DataDir).RollBackBackup(m.Context(), stored.Settings))
 	m.want = before
 	m.edited = nil
 }

@@ -123,6 +123,19 @@ func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
 	})(w, r)
 }
 
+// rollBackBackup implements Admin.RollBackBackup.
+func (a *adminServer) rollBackBackup(w http.ResponseWriter, r *http.Request) {
+	a.backupAction(func(b *continuousBackup, ctx context.Context) error {
+		var before sharedbackup.Settings
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAdminAnswer)).Decode(&before); err != nil {
+			return err
+		}
+
+		defer wait.Signal(b.membersChanged)
+		return b.updateShared(ctx, func(s sharedbackup.State) sharedbackup.State { return s.RollBack(before) })
+	})(w, r)
+}
+
 // addHealth lets a report compare the backup settings of the members.
 func (b *continuousBackup) addHealth(h *cluster.Health) {
 	b.addUnusedFlags(h)

@@ -50,7 +50,7 @@ func (r *run) undoBackup(ctx context.Context) error {
 		return nil
 	}
 
-	err := server.AdminOf(r.old.DataDir).ShareBackup(ctx, r.oldBackup.AsRollback())
+	err := server.AdminOf(r.old.DataDir).RollBackBackup(ctx, r.oldBackup.Settings)
 	if !isUndone() {
 		return errors.Join(errors.New("the cluster may keep the new backup settings: see limpet backup flags"), err)
 	}

@@ -2,7 +2,6 @@ package sharedbackup
 
 import (
 	"cmp"
-	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -92,24 +91,22 @@ func (s State) refusing(retired Retired, next Settings) Settings {
 	return kept
 }
 
-// AsRollback returns a word that Order takes in place of flags. It orders the return to s, unless another order has
-// come since s was in force. Old flags cannot say that, if the member had its settings from the others.
-func (s Settings) AsRollback() string {
-	word, _ := json.Marshal(s) // it has only strings, numbers and booleans
-	return string(word)
-}
-
-// Order returns s after an order to use the values that own has for some flags, also if they are retired. flags must
-// not be empty.
-func (s State) Order(own Settings, flags []string) State {
-	var before Settings
-	if json.Unmarshal([]byte(flags[0]), &before) == nil && s.Edited != "" && s.Edited.Add(before) == s.Edited {
-		if before.Place == s.Place { // no member uploads in clear to a backup that is encrypted
-			before.PublicKey = cmp.Or(before.PublicKey, s.PublicKey)
-		}
-		return s.With(before)
+// RollBack returns s after an order to return to earlier settings, unless another order has come since they were in
+// force. The old flags cannot say that, if the member had its settings from the others.
+func (s State) RollBack(before Settings) State {
+	wasOnlyEdited := s.Edited != "" && s.Edited.Add(before) == s.Edited
+	if !wasOnlyEdited {
+		return s
 	}
 
+	if before.Place == s.Place { // no member uploads in clear to a backup that is encrypted
+		before.PublicKey = cmp.Or(before.PublicKey, s.PublicKey)
+	}
+	return s.With(before)
+}
+
+// Order returns s after an order to use the values that own has for some flags, also if they are retired.
+func (s State) Order(own Settings, flags []string) State {
 	s.Retired = s.Retired.except(Settings{}.taking(own, flags))
 	s.Own = s.Own.taking(Settings{}, flags)
 	s = s.Edit(own)

@@ -134,8 +134,8 @@ func TestTakeBack(t *testing.T) {
 		"one flag was edited again":   {edited.Follow(second.Edit(with("c", 2)).Shared, 1).Edit(a), with("c", 30)},
 		"on a member without B":       {State{}.Follow(edited.Shared, 1).Edit(a), b},
 		"to before the last order":    {edited.Edit(old), b},
-		"a rollback":                  {edited.Order(b, []string{a.AsRollback()}), a},
-		"a rollback after an order":   {edited.With(c).Order(b, []string{a.AsRollback()}), c},
+		"a rollback":                  {edited.RollBack(a), a},
+		"a rollback after an order":   {edited.With(c).RollBack(a), c},
 		"after an order":              {edited.With(b).Edit(a), b},
 		"after an order on the other": {edited.Follow(confirmed.Shared, 1).Edit(a), b},
 	} {
@@ -152,7 +152,7 @@ func TestRollbackKeepsTheFirstKeyOfAPlace(t *testing.T) {
 	plain := At("/nas")
 	for place, want := range map[string]string{"/nas": "key", "/usb": ""} {
 		s := State{Own: plain}.With(plain).Edit(Settings{Backup: txn.Backup{Place: place, PublicKey: "key"}})
-		if got := s.Order(plain, []string{plain.AsRollback()}); got.Place != "/nas" || got.PublicKey != want {
+		if got := s.RollBack(plain); got.Place != "/nas" || got.PublicKey != want {
 			t.Errorf("from %s: got %+v, want /nas with the key %q", place, got.Settings, want)
 		}
 	}
