@@ -261,7 +261,8 @@ func (e *backupEnabler) includeFiles() error {
 		if slices.Contains(more, path) {
 			return fmt.Errorf("--backup-include names %s, which does not exist", path)
 		}
-		printFact(e.out, "warning", "%s does not exist; limpet config set --backup-include corrects the list", path)
+		printFact(e.out, "warning",
+			"%s does not exist; limpet config set --restart --backup-include corrects the list", path)
 	}
 	e.files = files
 	return err

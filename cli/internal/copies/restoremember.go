@@ -28,7 +28,11 @@ import (
 const k3sCAFile = "limpet-ca.crt"
 
 // k3sConfigCommand returns the command that writes new certificates for k3s into a folder.
-func k3sConfigCommand(folder string) string {
+func (r *backupRestore) k3sConfigCommand(folder string) string {
+	if r.cfg.K3s {
+		return "sudo limpet k3s setup"
+	}
+
 	command := "limpet k3s-config --force"
 	if k3s.Installed().SingleServer() {
 		command += " --single-server"
@@ -206,7 +210,7 @@ func (r *backupRestore) checkK3sCertificates() {
 		restored, err := os.ReadFile(path)
 		if err == nil && !bytes.Equal(certificateKey(restored), certificateKey(own)) {
 			r.result.warn("the restored k3s certificates do not match this member's token. Once the member runs, " +
-				"create new ones: " + k3sConfigCommand(filepath.Dir(path)))
+				"create new ones: " + r.k3sConfigCommand(filepath.Dir(path)))
 		}
 	}
 }

@@ -90,7 +90,8 @@ func (e *examination) sendBackupFiles() (files []string, ok bool) {
 	bundle, missing, left, err := k3s.Installed().ReadFiles(b.Include)
 	e.findings = append(e.findings, left.Findings()...)
 	for _, path := range k3s.Installed().OtherPaths(missing) {
-		kind := finding.BackupLacksFiles.Advise("Correct the list:").Run("limpet config set --backup-include PATHS")
+		kind := finding.BackupLacksFiles.Advise("Correct the list:").
+			Run("limpet config set --restart --backup-include PATHS")
 		e.add(kind, "--backup-include names "+path+", which does not exist.")
 	}
 	if err == nil {

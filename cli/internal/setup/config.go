@@ -53,7 +53,7 @@ func ConfigCommand() *cli.Command {
 				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
 				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
 				"    limpet config set --restart --notify-url -      (asks for the URL, which is a secret)\n" +
-				"    limpet config set --unset join\n" +
+				"    limpet config set --restart --unset join\n" +
 				"    limpet config set --file other.yaml",
 			CustomHelpTemplate: configHelp,
 			Flags:              flags,
