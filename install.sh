@@ -45,6 +45,8 @@ not become ready with new settings, they are rolled back. A new --data-dir moves
                                 --restore-from while the cluster runs on other machines
   --user-id ID                  the ID for the service's new user; nodes that share a backup
                                 directory need the same one
+  --allow-write DIR             let the service write to the cluster's backup directory, if that
+                                is outside /mnt and /media
 
 For disaster recovery, --restore-from rebuilds a node on a new disk. It restores the data and
 the settings, and from an encrypted backup also the token and the included files. Other flags
@@ -586,6 +588,10 @@ set_own_flag() {
 		case "$2" in *[!0-9]*) fatal "--user-id is \"$2\", want a number" ;; esac
 		USER_ID=$2
 		;;
+	--allow-write)
+		case "$2" in [!/]* | *[!A-Za-z0-9/._@:+-]*) fatal "--allow-write is \"$2\", want an absolute path of letters, digits and /._@:+-" ;; esac
+		ALLOW_WRITE=$2
+		;;
 	--restore-from) RESTORE_FROM=$2 ;;
 	--restore-at | --restore-revision | --restore-cluster | --restore-member)
 		RESTORE_FLAGS="$RESTORE_FLAGS --${1#--restore-}=$(quoted "$2")"
@@ -683,7 +689,16 @@ put_files() {
 		copy_file "$TMP/keep" "/lib/upgrade/keep.d/$NAME" 644 # what sysupgrade keeps
 	elif [ "$INIT" = openrc ] && [ -d /etc/logrotate.d ]; then
 		put_file logrotate "/etc/logrotate.d/$NAME" 644
+	elif needs_write_rule; then
+		copy_file "$TMP/allow-write.conf" "$SERVICE_FILE.d/allow-write.conf" 644
 	fi
+}
+
+# needs_write_rule writes the drop-in for --allow-write to $TMP, and reports whether the service lacks it.
+needs_write_rule() {
+	[ -n "$ALLOW_WRITE" ] && [ "$INIT" = systemd ] || return 1
+	printf '[Service]\nReadWritePaths=-%s\n' "$ALLOW_WRITE" >"$TMP/allow-write.conf"
+	! as_root cmp -s "$TMP/allow-write.conf" "$SERVICE_FILE.d/allow-write.conf"
 }
 
 # put_help installs manual pages and shell completions. man and the shells search /usr/local/share,
@@ -706,7 +721,8 @@ copy_help() {
 # state is what the running service was started from. It does not hash the program, which is slow on a board.
 state() {
 	echo "$REPLACED"
-	as_root sha256sum "$CONFIG" "/etc/$NAME/token" "/etc/$NAME/notify-url" "/etc/$NAME/invite" "$SERVICE_FILE" 2>/dev/null || true
+	as_root sha256sum "$CONFIG" "/etc/$NAME/token" "/etc/$NAME/notify-url" "/etc/$NAME/invite" "$SERVICE_FILE" \
+		"$SERVICE_FILE.d/allow-write.conf" 2>/dev/null || true
 }
 
 # service_pid prints the process that procd or OpenRC runs for the service, if there is one. Both keep their file
@@ -730,6 +746,7 @@ is_running() {
 # limpet server.
 would_restart() {
 	[ -z "$NEW$PENDING" ] || return 0
+	! needs_write_rule || return 0
 	if [ -n "$WITNESS" ]; then
 		cmp -s "$TMP/witness.env" "$CONFIG" || return 0
 		[ -z "$INVITE" ] || as_root cmp -s "$TMP/invite" "/etc/$NAME/invite" || return 0
@@ -1013,7 +1030,7 @@ main() {
 		esac
 		[ "$word" = --verbose ] || ARGUMENTS="$ARGUMENTS $(quoted "$word")"
 	done
-	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' DROPPED_TOKEN='' BRIEF='' K3S_NEXT=''
+	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' ALLOW_WRITE='' DROPPED_TOKEN='' BRIEF='' K3S_NEXT=''
 	[ ! -t 1 ] || BRIEF=true
 	RESTORE_FROM='' RESTORE_FLAGS='' TO_RESTORE=''
 	SKIP_ENABLE=$(switch SKIP_ENABLE)
@@ -1042,8 +1059,8 @@ main() {
 		--invite | --invite=*) fatal "install.sh takes an invite as --witness FILE" ;;
 		--notify-url=*://*) set_own_flag --notify-url "${word#*=}" ;;
 		--notify-url) case "${1:-}" in *://*) flag=$word ;; *) set -- "$@" "$word" ;; esac ;;
-		--witness=* | --user-id=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
-		--witness | --user-id | --restore-* | --recovery-key-file) flag=$word ;;
+		--witness=* | --user-id=* | --allow-write=* | --restore-*=* | --recovery-key-file=*) set_own_flag "${word%%=*}" "${word#*=}" ;;
+		--witness | --user-id | --allow-write | --restore-* | --recovery-key-file) flag=$word ;;
 		--k3s) WITH_K3S=true ;;
 		--verbose) BRIEF='' ;;
 		*) set -- "$@" "$word" ;;

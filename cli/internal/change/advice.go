@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 	"limpet/internal/platform"
 	"limpet/internal/shell"
 	"limpet/internal/wait"
+	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -201,7 +201,6 @@ const k3sUserID = 800
 
 // nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have. They
 // have no backup settings: the board gets those from its cluster, and a line may be run again after they have changed.
-// The exception is a directory outside /mnt and /media, to which a service can write only if its settings name it.
 func (c installation) nextBoardFlags() (flags []string, boards int) {
 	flags, boards = []string{"--join", c.joinAddress()}, 3
 	keys := []string{"witness-address", "cluster-name", "quota-backend-bytes"}
@@ -213,17 +212,13 @@ func (c installation) nextBoardFlags() (flags []string, boards int) {
 		}
 	}
 	stored := c.Flags()
-	if place := c.old.Backup.Place; filepath.IsAbs(place) && writableForBackup(place) == place {
-		// Until the first order, a member with --backup also uses its own key and retention.
-		inForce := settings.BackupFlags(c.old.Backup)
-		delete(inForce, "backup-include")
-		maps.Copy(stored, inForce)
-		keys = append(keys, slices.Sorted(maps.Keys(inForce))...)
-	}
 	for _, key := range keys {
 		if stored[key] != "" {
 			flags = append(flags, "--"+key, stored[key])
 		}
+	}
+	if place := c.old.Backup.Place; filepath.IsAbs(place) && writableForBackup(place) == place {
+		flags = append(flags, "--allow-write", place)
 	}
 	hasK3s := installer("K3S") != "" || c.old.K3s
 	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
@@ -240,9 +235,7 @@ func (c installation) nextBoardFlags() (flags []string, boards int) {
 // JoinFlags returns the flags of install.sh for a board that joins the running k3s cluster with the report r.
 func (c *Change) JoinFlags(r *cluster.Report) []string {
 	c.old.BootstrapExpect, c.old.K3s = 0, true
-	if r.Backup != nil {
-		c.old.Backup = settings.BackupOfRecord(r.Backup)
-	}
+	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
 	flags, _ := installation{c}.nextBoardFlags()
 	return flags
 }

@@ -8,11 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/localnet"
-	"limpet/internal/member/settings"
 	"limpet/internal/othertoken"
 	"limpet/internal/testbed/golden"
 	"limpet/safefile"
@@ -70,27 +68,14 @@ func TestNextBoardFlags(t *testing.T) {
 		"bootstrap-expect: 2; expect-witness: false":  "--bootstrap-expect 2",
 		"cluster-name: berlin; witness-address: w":    "--join HOST --witness-address w --cluster-name berlin",
 		"backup: /mnt/my nas; backup-interval: 5s":    "--join HOST --user-id 998",
+		"backup: /srv/nas; backup-retention: 30":      "--join HOST --allow-write /srv/nas --user-id 998",
 		"backup: s3://bucket/a; backup-interval: 10s": "--join HOST",
-
-		"backup: /srv/nas; backup-retention: 30": "--join HOST --backup /srv/nas --backup-retention 30 --user-id 998",
 	} {
 		c, _ := installed(t, strings.Split(lines, "; ")...)
 		c.Owner = &safefile.Owner{UID: 998}
 		if got, _ := c.nextBoardFlags(); withoutHost(strings.Join(got, " ")) != want {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}
-	}
-}
-
-func TestJoinFlagsHaveTheBackupInForce(t *testing.T) {
-	c, _ := installed(t, "backup: /srv/old", "backup-retention: 2")
-	inForce := settings.DefaultConfig().Backup
-	inForce.Place, inForce.PublicKey = "/srv/new", "age1new"
-
-	flags := c.JoinFlags(&cluster.Report{Backup: settings.RecordOfBackup(inForce, backup.S3{})})
-	const want = "--join HOST --backup /srv/new --backup-public-key age1new --k3s"
-	if got := withoutHost(strings.Join(flags, " ")); got != want {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
