@@ -36,7 +36,8 @@ type backupModel struct {
 	members []*member
 	want    backupOrder // without a place after limpet backup disable
 	past    []backupOrder
-	edited  []backupOrder // those that only flags have replaced since the last order
+	edited  []backupOrder // those that the flags of editor have replaced since the last order
+	editor  string        // the member that has made the last edit
 	joins   int
 }
 
@@ -89,14 +90,15 @@ func (m *backupModel) enableNew(i int) { m.enable(i, m.newOrder()) }
 func (m *backupModel) enableOld(i int) { m.enable(i, m.oldOrder()) }
 func (m *backupModel) restart(i int)   { m.restartWith(i, m.members[i].cfg.Backup) }
 
-// rerun starts a member with old flags. They count only if they take back an edit that this member has.
+// rerun starts a member with old flags. They count only if they take back an edit of this member.
 func (m *backupModel) rerun(i int) {
-	old := m.oldOrder()
-	wasEdited := slices.ContainsFunc(m.edited, func(o backupOrder) bool { return o.Place == old.Place })
-	if wasEdited && m.members[i].cfg.Backup.Place == m.want.Place {
-		m.edit(i, old)
-	} else {
+	old, cfg := m.oldOrder(), m.members[i].cfg
+	n := slices.IndexFunc(m.edited, func(o backupOrder) bool { return o.PublicKey == old.PublicKey })
+	switch {
+	case n < 0, cfg.Name != m.editor, cfg.Backup.Place == old.Place:
 		m.restartWith(i, old.Backup)
+	case m.edited[n].Place != "": // after limpet backup disable, only the key and the retention would return
+		m.edit(i, old)
 	}
 }
 
@@ -104,6 +106,10 @@ func (m *backupModel) rerun(i int) {
 func (m *backupModel) changeFlags(i int) { m.edit(i, m.newOrder()) }
 
 func (m *backupModel) edit(i int, o backupOrder) {
+	if name := m.members[i].cfg.Name; name != m.editor {
+		m.editor = name
+		m.edited = nil
+	}
 	m.edited = append(m.edited, m.want)
 	m.want = o
 	m.restartWith(i, o.Backup)
@@ -130,8 +136,8 @@ func (m *backupModel) rollBack(i int) {
 
 	m.restartWith(i, cfg.Backup)
 	mustDo(m.T, adminOf(m.T, cfg.DataDir).RollBackBackup(m.Context(), stored.Settings))
+	m.edited = append(m.edited, m.want)
 	m.want = before
-	m.edited = nil
 }
 
 func (m *backupModel) disable(i int) {

@@ -42,7 +42,7 @@ func (b *continuousBackup) plan() (p backupPlan) {
 	stored, members := *b.shared.Load(), b.node.Membership()
 	mayHaveMissedOrder := !b.isInformed.Load() && len(members.Boards()) > 1 && stored.Number > 1
 	if mayHaveMissedOrder {
-		stored.Edited = "" // that order would have made the edits final
+		stored.Displaced = "" // that order would have made the edits final
 	}
 
 	shared := stored.Edit(b.own)

@@ -174,7 +174,8 @@ func (b *continuousBackup) addUnusedFlags(h *cluster.Health) {
 
 	kind := finding.BackupFlagsUnused.Run(finding.EnableBackup(cmp.Or(shared.Place, b.own.Place)))
 	if shared.Place == "" && b.own.Place != "" {
-		h.Findings = append(h.Findings, kind.Advise("The backup is turned off. To turn it on, run:").Finding)
+		const advice = "The backup is turned off. To turn it on, check that this destination is still right, and run:"
+		h.Findings = append(h.Findings, kind.Advise(advice).Finding)
 	} else if shared.Place != "" && unused != nil {
 		order := "To use them for all members, run `limpet config set --restart " + shell.Line(unused...) + "` there. "
 		h.Findings = append(h.Findings, kind.Advise(order+kind.Remedy).Finding)

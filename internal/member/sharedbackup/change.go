@@ -22,7 +22,8 @@ func numberAfter(n int64) int64 { return (n/numberStep + 1) * numberStep }
 // With returns s after an order that replaces all settings. The clock orders changes on members that have not
 // heard of each other's.
 func (s State) With(next Settings) State {
-	s.Edited = ""
+	s.EditedSince = 0
+	s.Displaced = ""
 	return s.set(next, numberAfter(max(s.Number, time.Now().UnixMicro())))
 }
 
@@ -63,7 +64,8 @@ func (s State) Follow(other Shared, cluster site.ID) State {
 	isWrongGuess := other.Number%numberStep != 0 && !reflect.DeepEqual(kept, other.Settings)
 	s.Retired, s.Cluster = s.Retired.union(other.Retired), cluster
 	if isFirst || other.Number > s.Number {
-		s.Edited = other.Edited
+		s.Displaced = s.displacedAfter(other)
+		s.EditedSince = other.EditedSince
 	}
 
 	switch {
@@ -80,6 +82,15 @@ func (s State) Follow(other Shared, cluster site.ID) State {
 	return s.set(s.Settings, s.Number)
 }
 
+// displacedAfter returns the values to which this member may still return after another member's change.
+func (s State) displacedAfter(other Shared) Retired {
+	own, others := s.marks(), other.marks()
+	return s.Displaced.without(func(flag, _ string) bool {
+		isChanged := own[flag] != "" && own[flag] != others[flag]
+		return isChanged || other.EditedSince != s.EditedSince
+	})
+}
+
 // refusing returns next with the values of s in place of retired ones. Credentials stay with their store.
 func (s State) refusing(retired Retired, next Settings) Settings {
 	kept := next.taking(s.Settings, retired.In(next))
@@ -91,18 +102,17 @@ func (s State) refusing(retired Retired, next Settings) Settings {
 	return kept
 }
 
-// RollBack returns s after an order to return to earlier settings, unless another order has come since they were in
-// force. The old flags cannot say that, if the member had its settings from the others.
+// RollBack returns s with the settings from before this member's edit, if it may take that back. The old flags cannot
+// say that, if the member had its settings from the others.
 func (s State) RollBack(before Settings) State {
-	wasOnlyEdited := s.Edited != "" && s.Edited.Add(before) == s.Edited
-	if !wasOnlyEdited {
+	if s.EditedSince == 0 || s.Refused().In(before) != nil {
 		return s
 	}
 
 	if before.Place == s.Place { // no member uploads in clear to a backup that is encrypted
 		before.PublicKey = cmp.Or(before.PublicKey, s.PublicKey)
 	}
-	return s.With(before)
+	return s.withEdit(before)
 }
 
 // Order returns s after an order to use the values that own has for some flags, also if they are retired.
@@ -110,7 +120,7 @@ func (s State) Order(own Settings, flags []string) State {
 	s.Retired = s.Retired.except(Settings{}.taking(own, flags))
 	s.Own = s.Own.taking(Settings{}, flags)
 	s = s.Edit(own)
-	if s.Edited != "" { // the other members must learn of the order, also if the values are in force already
+	if s.EditedSince != 0 { // the other members must learn of the order, also if the values are in force already
 		return s.With(s.Settings)
 	}
 	return s
@@ -118,28 +128,29 @@ func (s State) Order(own Settings, flags []string) State {
 
 // Refused returns the retired values that a change of this member's flags does not bring back.
 func (s State) Refused() Retired {
-	own, inForce := s.Own.marks(), s.marks()
-	return s.Retired.without(func(flag, mark string) bool {
-		return own[flag] == inForce[flag] && strings.Contains(string(s.Edited), mark)
-	})
+	return s.Retired.without(func(_, mark string) bool { return strings.Contains(string(s.Displaced), mark) })
 }
 
 // Edit returns s with the flags that have changed since s.Own, unless their values are refused. It never removes the
 // key of a place.
 func (s State) Edit(own Settings) State {
 	old := s.Own
-	refused := s.Refused()
 	s.Own = own
 	if s.Number == 0 || reflect.DeepEqual(old, own) {
 		return s
 	}
-	next := s.refusing(refused, s.withChanges(old, own))
+	next := s.refusing(s.Refused(), s.withChanges(old, own))
 	if reflect.DeepEqual(next, s.Settings) {
 		return s
 	}
+	return s.withEdit(next)
+}
 
+// withEdit is With for a change that this member may take back.
+func (s State) withEdit(next Settings) State {
 	changed := s.With(next)
-	changed.Edited = s.Edited.Add(s.Settings)
+	changed.EditedSince = cmp.Or(s.EditedSince, s.Number)
+	changed.Displaced = s.Displaced.Add(s.Settings).except(next)
 	return changed
 }
 

@@ -7,7 +7,7 @@
 //  1. Until limpet backup enable or disable has run, each member uses its own flags.
 //  2. Afterwards, a member's flag counts only when it is changed to a value that the cluster has not replaced. It then
 //     changes that setting for all members. Only an order brings a replaced value back, with one exception: a member
-//     whose flag has the value in force may return to any value that was in force since the last order.
+//     may take back its own edit, until an order follows or another member changes that setting.
 //  3. The file is beside the data directory. So it outlasts a restore, and a copy of the data does not have it.
 //  4. The shared list of included files only informs. Root reads no path because that list has it.
 package sharedbackup
@@ -47,15 +47,14 @@ type Shared struct {
 	Cluster site.ID `json:"cluster"`
 	Number  int64   `json:"number"` // higher for newer settings; 0: nothing is shared
 	Retired Retired `json:"retired,omitempty"`
-	// Edited has the values that were in force before each change of flags since the last order. Releases up to v0.6.0
-	// drop the field, so their changes count as orders.
-	Edited Retired `json:"edited,omitempty"`
+	// EditedSince is the Number of the last order, if flags have changed the settings since. Releases up to v0.6.0 drop
+	// the field, so their changes count as orders.
+	EditedSince int64 `json:"edited_since,omitempty"`
 }
 
 // WithoutSecrets returns the part that may cross a network without TLS.
 func (s Shared) WithoutSecrets() Shared {
-	isSecret := func(flag, _ string) bool { return flag == bucketFlag }
-	s.Bucket, s.Retired, s.Edited = Bucket{}, s.Retired.without(isSecret), s.Edited.without(isSecret)
+	s.Bucket, s.Retired = Bucket{}, s.Retired.without(func(flag, _ string) bool { return flag == bucketFlag })
 	return s
 }
 
@@ -63,6 +62,8 @@ func (s Shared) WithoutSecrets() Shared {
 type State struct {
 	Shared
 	Own Settings `json:"own"` // its flags when it last looked for changes in them
+	// Displaced has the values that this member's own edits have replaced, and to which it may still return.
+	Displaced Retired `json:"displaced,omitempty"`
 }
 
 // OwnSettings returns what the flags of a member say.
@@ -114,7 +115,7 @@ func Load(c *settings.Config) State {
 	case s.Retired == "" && s.PublicKey == s.Own.PublicKey:
 		return State{}
 	case !s.Retired.HasPlace(s.Own.Place):
-		s.Shared = Shared{Settings: s.Ended(), Number: 1, Retired: s.Retired, Edited: s.Edited}
+		s.Shared = Shared{Settings: s.Ended(), Number: 1, Retired: s.Retired, EditedSince: s.EditedSince}
 	}
 	s.Own = OwnSettings(c)
 	return s

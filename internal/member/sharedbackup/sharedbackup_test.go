@@ -17,13 +17,13 @@ func TestFollow(t *testing.T) {
 		own, other Shared
 		follows    bool
 	}{
-		"the first settings":        {Shared{}, Shared{backup, 1, 5, "", ""}, true},
-		"newer":                     {Shared{backup, 1, 4, "", ""}, Shared{backup, 1, 5, "", ""}, true},
-		"older":                     {Shared{backup, 1, 6, "", ""}, Shared{backup, 1, 5, "", ""}, false},
-		"this member has joined":    {Shared{backup, 2, 6, "", ""}, Shared{backup, 1, 5, "", ""}, true},
-		"the other one has joined":  {Shared{backup, 1, 4, "", ""}, Shared{backup, 2, 5, "", ""}, false},
-		"the end":                   {Shared{backup, 1, 4, "", ""}, Shared{Settings{}, 1, 5, "", ""}, true},
-		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5, "", ""}, true},
+		"the first settings":        {Shared{}, Shared{backup, 1, 5, "", 0}, true},
+		"newer":                     {Shared{backup, 1, 4, "", 0}, Shared{backup, 1, 5, "", 0}, true},
+		"older":                     {Shared{backup, 1, 6, "", 0}, Shared{backup, 1, 5, "", 0}, false},
+		"this member has joined":    {Shared{backup, 2, 6, "", 0}, Shared{backup, 1, 5, "", 0}, true},
+		"the other one has joined":  {Shared{backup, 1, 4, "", 0}, Shared{backup, 2, 5, "", 0}, false},
+		"the end":                   {Shared{backup, 1, 4, "", 0}, Shared{Settings{}, 1, 5, "", 0}, true},
+		"an end before this joined": {Shared{}, Shared{Settings{}, 1, 5, "", 0}, true},
 	} {
 		if got := (State{Shared: c.own}).Follow(c.other, 1); (got.Number == 5) != c.follows {
 			t.Errorf("%s: got %+v, want it to follow: %v", name, got, c.follows)
@@ -76,7 +76,7 @@ func TestEdit(t *testing.T) {
 		"a removed key":        {shared, shared, with(one, "", "id"), shared, "backup-public-key"},
 		"after the end":        {shared.Ended(), with("", "old", ""), stale, with("/nas", "new", ""), ""},
 	} {
-		s := State{Shared{Settings: c.shared, Number: 1}, c.old}
+		s := State{Shared: Shared{Settings: c.shared, Number: 1}, Own: c.old}
 		if got := s.Order(c.own, []string{c.named}).Settings; !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
@@ -87,8 +87,8 @@ func TestReplacedBucketKeysStayAway(t *testing.T) {
 	old := Settings{txn.Backup{Place: "s3://a?endpoint=https://x"}, Bucket{AccessKey: "id", SecretKey: "old"}}
 	next := old
 	next.Bucket.SecretKey = "new"
-	s := State{Shared{Cluster: 1}, next}.With(old).With(next)
-	guess, passedOn := Shared{old, 1, s.Number + 1, "", ""}, Shared{old, 1, s.Number + numberStep, "", ""}
+	s := State{Shared: Shared{Cluster: 1}, Own: next}.With(old).With(next)
+	guess, passedOn := Shared{old, 1, s.Number + 1, "", 0}, Shared{old, 1, s.Number + numberStep, "", 0}
 	for name, c := range map[string]struct {
 		got  State
 		want Settings
@@ -116,9 +116,10 @@ func TestTakeBack(t *testing.T) {
 		return Settings{txn.Backup{Place: "s3://a", Retention: retention}, Bucket{AccessKey: "id", SecretKey: secret}}
 	}
 	old, a, b, c := with("old", 1), with("a", 30), with("b", 2), with("c", 3)
-	ordered := State{Shared{Cluster: 1}, a}.With(old).With(a)
+	ordered := State{Shared: Shared{Cluster: 1}, Own: a}.With(old).With(a)
 	edited := ordered.Edit(b)
 	second := ordered.Follow(edited.Shared, 1).Edit(b)
+	rolledBack := State{}.Follow(ordered.Shared, 1).Edit(b).Edit(At(a.Place)).RollBack(a)
 	confirmed := second.Order(b, []string{"backup-retention"})
 
 	for name, test := range map[string]struct {
@@ -129,7 +130,10 @@ func TestTakeBack(t *testing.T) {
 		"A, B, A, B":                  {edited.Edit(a).Edit(b), b},
 		"A, B, C, A":                  {edited.Edit(c).Edit(a), a},
 		"one flag at a time":          {edited.Edit(with("a", 2)).Edit(a), a},
-		"on a second member with B":   {second.Edit(a), a},
+		"on a second member with B":   {second.Edit(a), b},
+		"to an outdated flag":         {ordered.Follow(edited.Shared, 1).Edit(c).Edit(a), c},
+		"again after a rollback":      {rolledBack.Edit(b), b},
+		"after a missed order":        {edited.Follow(confirmed.Edit(with("c", 2)).Shared, 1).Edit(a), with("c", 2)},
 		"the other members follow":    {second.Follow(edited.Edit(a).Shared, 1), a},
 		"one flag was edited again":   {edited.Follow(second.Edit(with("c", 2)).Shared, 1).Edit(a), with("c", 30)},
 		"on a member without B":       {State{}.Follow(edited.Shared, 1).Edit(a), b},
@@ -142,9 +146,6 @@ func TestTakeBack(t *testing.T) {
 		if !reflect.DeepEqual(test.got.Settings, test.want) {
 			t.Errorf("%s: got %+v, want %+v", name, test.got.Settings, test.want)
 		}
-	}
-	if got := edited.WithoutSecrets().Edited.In(Settings{Bucket: a.Bucket}); got != nil {
-		t.Errorf("got a hash of %s, with which a weak secret could be guessed", got)
 	}
 }
 
