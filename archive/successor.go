@@ -18,7 +18,7 @@ import (
 // long as none has gone on.
 //
 // Nothing else can decide this. An unrelated cluster may have the same host names and higher revisions, and clocks can
-// be wrong. They only serve to pass over a copy that has itself found its data to be outdated: see isOutlivedBy.
+// be wrong. They only serve to pass over a copy that has itself found its data to be outdated: see wasOnlyTried.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
 var ErrNoSuccessor = errors.New("limpet cannot tell which one is current")
@@ -184,7 +184,11 @@ func Last(ctx context.Context, lines []*Line) (*Line, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !l.isUnused(len(settings) > 0) && !slices.ContainsFunc(lines, l.isOutlivedBy) {
+		wasOnlyTried, err := l.wasOnlyTried(ctx, lines)
+		if err != nil {
+			return nil, err
+		}
+		if !l.isUnused(len(settings) > 0) && !wasOnlyTried {
 			used, ids = append(used, l), append(ids, strings.TrimSpace(l.Cluster()+" "+l.label.Name))
 		}
 		if l.replaced == nil && l.label.OlderThan == "" {
@@ -235,18 +239,41 @@ func (l *Line) isUnused(hasSettings bool) bool {
 	return len(revisions) == 1 || len(revisions) == 0 && !hasSettings
 }
 
-// isOutlivedBy reports whether l began as an older copy of original, and original was written later than l. The label
-// has no OlderThan once an operator has accepted the copy.
-func (l *Line) isOutlivedBy(original *Line) bool {
-	isCopy := l.label.OlderThan == original.Cluster() && !namesDiffer(l.label.Name, original.label.Name)
-	return isCopy && original.lastWriteMs() > l.lastWriteMs()
+// wasOnlyTried reports whether l began as an older copy of another line, which has made at least as many revisions
+// after the end of l as l has made in all. A later write alone proves nothing: the copy may be in use, and the original
+// may have been started once more. The label has no OlderThan once an operator has accepted the copy.
+func (l *Line) wasOnlyTried(ctx context.Context, lines []*Line) (bool, error) {
+	i := slices.IndexFunc(lines, func(other *Line) bool {
+		return l.label.OlderThan == other.Cluster() && !namesDiffer(l.label.Name, other.label.Name)
+	})
+	if i < 0 {
+		return false, nil
+	}
+	original := lines[i]
+	if err := cmp.Or(l.ListFrom(ctx, 0), original.ListFrom(ctx, 0)); err != nil {
+		return false, err
+	}
+
+	var endMs int64
+	for _, o := range l.objects {
+		endMs = max(endMs, o.latest)
+	}
+	return original.revisionsAfter(endMs) >= max(l.revisionsAfter(0), 1), nil
 }
 
-func (l *Line) lastWriteMs() (latest int64) {
+// revisionsAfter returns how many revisions the segments of l have added after a time, in Unix milliseconds.
+func (l *Line) revisionsAfter(ms int64) int64 {
+	first, before := l.newestRev(), int64(0)
 	for _, o := range l.objects {
-		latest = max(latest, o.latest)
+		if !o.kind.isSegment() {
+			continue
+		}
+		first = min(first, o.end.Rev)
+		if o.latest != 0 && o.latest <= ms {
+			before = max(before, o.end.Rev)
+		}
 	}
-	return latest
+	return l.newestRev() - max(first, before)
 }
 
 func (l *Line) replacesAll(all []*Line) bool {

@@ -44,17 +44,21 @@ func TestSpareCardWasTried(t *testing.T) {
 	}
 
 	write(original)
-	for range 2 {
+	for range 5 {
 		write(spare)
+	}
+	for n := range 3 {
 		if line, err := Successor(t.Context(), original.place); !errors.Is(err, ErrNoSuccessor) {
-			t.Fatalf("the spare has the last write: got %v and %v, want a refusal", line, err)
+			t.Fatalf("the original has only %d later writes: got %v and %v, want a refusal", n, line, err)
 		}
-
 		write(original)
-		line, err := Successor(t.Context(), original.place)
-		if err != nil || line.Cluster() != "abc" || line.Ancestors() != "" {
-			t.Fatalf("the original has the last write: got %v and %v, want abc without ancestors", line, err)
-		}
+	}
+
+	write(original)
+	write(original)
+	line, err := Successor(t.Context(), original.place)
+	if err != nil || line.Cluster() != "abc" || line.Ancestors() != "" {
+		t.Fatalf("the original has gone on: got %v and %v, want abc without ancestors", line, err)
 	}
 
 	original.restoredAs(1, "abc")

@@ -55,7 +55,7 @@ func (r *backupRestore) lastLine(lines []*archive.Line) *archive.Line {
 	if !backupplace.IsOf(last, id.ClusterID) && !last.HasChanges() {
 		return nil
 	}
-	r.result.note(fmt.Sprintf("the destination has %d clusters, and %s has replaced the others; "+
+	r.result.note(fmt.Sprintf("the destination has %d clusters, and %s has replaced or outlived the others; "+
 		"--cluster chooses another", len(lines), last.Cluster()))
 	return last
 }
