@@ -95,10 +95,16 @@ func TestVerifyAMirrorInAFormerDestination(t *testing.T) {
 		return stop
 	}
 	enable(former)()
+	if err := os.CopyFS(current, os.DirFS(former)); err != nil { // so both have the same base
+		t.Fatal(err)
+	}
 	enable(current)
 
 	verify := []string{"backup", "verify", "--place", former, "--data-dir", dir}
-	wantRefusal(t, "no longer uploads", verify...)
+	testtime.Until(t, "a refusal of the former destination", func() bool {
+		_, err := limpet(verify...)
+		return err != nil && strings.Contains(err.Error(), "no longer uploads")
+	})
 
 	testtime.Until(t, "a copy during which no file is renamed", func() bool {
 		return os.RemoveAll(former) == nil && os.CopyFS(former, os.DirFS(current)) == nil

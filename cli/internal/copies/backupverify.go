@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
@@ -85,29 +86,37 @@ func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archiv
 	isSource := func(l *archive.Line) bool { return l.Cluster() == id.Backup.From }
 	isStaleCopy := inUse != "" && slices.ContainsFunc(all, isSource)
 	shouldHaveOwn := isStaleCopy || full == backup.FullPlace(inUse, cfg.Snapshots.S3)
+	shared := sharedbackup.Stored(&cfg, "")
 	switch {
 	case i < 0 && shouldHaveOwn:
 		return nil, fmt.Errorf("%s has no backup of this member's cluster %s: run limpet doctor. "+
 			"To check another cluster, give --cluster:%s", place, id.ClusterID, backupplace.LinesText(all))
 	case i < 0:
 		return all, nil
-	case sharedbackup.Stored(&cfg, "").Retired.HasPlace(full) && !isMirror(c.Context, all[i], cfg.DataDir, full):
+	case shared.Retired.HasPlace(full) && !isMirror(c.Context, all[i], cfg.DataDir, full, shared.ChangedAt()):
 		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so it may lack the newest "+
 			"changes. To check it anyway, add --cluster %s", place, all[i].Cluster())
 	}
 	return all[i : i+1], nil
 }
 
-// isMirror reports whether l, in the place full, has the base that the cluster's present backup builds on. Revisions
-// cannot tell that: under steady writes, even a fresh mirror is behind.
-func isMirror(ctx context.Context, l *archive.Line, dataDir, full string) bool {
+// isMirror reports whether l, in the place full, follows the cluster's present backup. It must have that backup's base.
+// It must also have its revision, or a change from after the move: under steady writes, even a fresh mirror is behind.
+func isMirror(ctx context.Context, l *archive.Line, dataDir, full string, moved time.Time) bool {
+	ranges := l.Summary().Ranges
+	if len(ranges) == 0 {
+		return false
+	}
+	newest := ranges[len(ranges)-1]
+
 	r, err := server.AdminOf(dataDir).Report(ctx)
 	return err == nil && slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
 		if m.Backup == nil || m.Backup.BaseObject == "" || m.Backup.FullPlace == full {
 			return false
 		}
 		_, err := l.Place().Read(ctx, m.Backup.BaseObject, 1)
-		return err == nil
+		isUpdated := newest.To >= m.Backup.Revision || newest.ToTime.After(moved)
+		return err == nil && isUpdated
 	})
 }
 

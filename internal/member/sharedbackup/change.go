@@ -19,6 +19,9 @@ const numberStep = 1000
 
 func numberAfter(n int64) int64 { return (n/numberStep + 1) * numberStep }
 
+// ChangedAt returns when the settings were last changed, by the clock of the member that did it.
+func (s Shared) ChangedAt() time.Time { return time.UnixMicro(s.Number) }
+
 // With returns s after an order that replaces all settings. The clock orders changes on members that have not
 // heard of each other's.
 func (s State) With(next Settings) State {
