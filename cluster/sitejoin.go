@@ -16,7 +16,7 @@ func (b *bootstrapper) joinSite(ctx context.Context) (*Start, error) {
 	seen := b.self.withOwnName(b.site.describeAll(ctx))
 	var found, neighbours []*Description
 	for _, d := range b.joinable(&seen) {
-		if c := clusterOf(d); c.IsStandalone && !c.Continues(note.Cluster) {
+		if c := clusterOf(d); c.IsStandalone && !c.HadOthers && !c.Continues(note.Cluster) {
 			neighbours = append(neighbours, d)
 		} else {
 			found = append(found, d)

@@ -151,11 +151,11 @@ func (s *SiteCheck) isNeighbour(other site.Cluster) bool {
 }
 
 func clusterOf(d *Description) site.Cluster {
-	hadOthers := d.Recovered != 0 || len(d.Site.Peers.Names()) > 1
 	return site.Cluster{
 		ID: site.ID(d.Cluster), State: d.Site.State, HasLeader: d.Leader != 0, IsRehearsal: d.Site.IsRehearsal,
 		Recovered: site.ID(d.Recovered), Revision: d.Site.Revision,
-		IsStandalone: d.isSole() && d.ClusterName == "" && !hadOthers,
+		IsStandalone: d.isSole() && d.ClusterName == "",
+		HadOthers:    d.Recovered != 0 || len(d.Site.Peers.Names()) > 1,
 	}
 }
 

@@ -17,9 +17,10 @@ type Cluster struct {
 	Recovered   ID    `json:"recovered,omitempty"` // limpet recover has made it of this cluster
 	Revision    int64 `json:"revision,omitempty"`  // 0: unknown
 
-	// IsStandalone means that it has one member and no cluster name, and was neither recovered nor restored from a
-	// cluster of several.
+	// IsStandalone means that it has one member, and no cluster name.
 	IsStandalone bool `json:"-"`
+	// HadOthers means that it was recovered, or restored from a cluster of several. An empty member then joins it.
+	HadOthers bool `json:"-"`
 	// HasGrown means that it is the own cluster, with members that were added after the own data was copied.
 	HasGrown bool `json:"-"`
 	// IsInPlace means that its first member has answered at the known address of a member of the own cluster.

@@ -27,7 +27,8 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	var running []site.Cluster
 	for _, found := range append(sight.Others, sight.Own) {
 		isOwn := found.Continues(origin.From) || found.Continues(sight.Source)
-		mayBeOwn := origin.From == 0 && !found.IsStandalone // an empty member would join it
+		isJoined := !found.IsStandalone || found.HadOthers // by an empty member
+		mayBeOwn := origin.From == 0 && isJoined
 		if !isOwn && !mayBeOwn {
 			continue
 		}
