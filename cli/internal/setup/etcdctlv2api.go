@@ -41,6 +41,8 @@ type v2Answer struct {
 	}
 	ErrorCode, Index uint64
 	Message, Cause   string
+
+	status int // of HTTP; 0 without a response
 }
 
 type v2Node struct {
@@ -89,7 +91,8 @@ func isOnlyInV3(args []string, flags etcdctlFlags) bool {
 	isV3, _ := etcdctlCanParse(args)
 	answer, err := callV2(flags, http.MethodGet, v2KeyTarget(flags), nil)
 	hasValue := err == nil && !answer.Node.Dir
-	if !isV3 || hasValue || errors.As(err, new(*url.Error)) { // without an answer, v2 may have the key
+	mayHaveValue := answer.status == 0 || answer.status >= http.StatusInternalServerError
+	if !isV3 || hasValue || mayHaveValue {
 		return false
 	}
 
@@ -181,6 +184,7 @@ func callV2(flags etcdctlFlags, method, target string, form url.Values) (answer 
 		return answer, err
 	}
 	defer func() { _ = resp.Body.Close() }()
+	answer.status = resp.StatusCode
 	err = json.NewDecoder(resp.Body).Decode(&answer)
 	switch {
 	case answer.ErrorCode != 0:
