@@ -125,7 +125,9 @@ func (l *lightAPI) renewLease(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	//lint:ignore SA1019 the API server still stores this type below masterleases
 	subsets := []corev1.EndpointSubset{{Addresses: []corev1.EndpointAddress{{IP: l.AdvertiseIP}}}}
+	//lint:ignore SA1019 as above
 	return l.save(ctx, "masterleases/"+l.AdvertiseIP, &corev1.Endpoints{Subsets: subsets}, clientv3.WithLease(lease.ID))
 }
 
