@@ -104,3 +104,9 @@ func TestClientCannotTurnPeerTLSOff(t *testing.T) {
 		}
 	})
 }
+
+func TestV2KeyWithDotsKeepsItsRoute(t *testing.T) {
+	if access, isFound := findRoute("/v2/keys/../../a"); !isFound || access != forKeys {
+		t.Errorf("got the access %v and found %v, want the route of v2", access, isFound)
+	}
+}
