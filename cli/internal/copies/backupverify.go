@@ -111,7 +111,7 @@ func isMirror(ctx context.Context, l *archive.Line, dataDir, full string, moved 
 
 	r, err := server.AdminOf(dataDir).Report(ctx)
 	return err == nil && slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool {
-		if m.Backup == nil || m.Backup.BaseObject == "" || m.Backup.FullPlace == full {
+		if m.Backup == nil || !m.Backup.Shipping || m.Backup.BaseObject == "" || m.Backup.FullPlace == full {
 			return false
 		}
 		_, err := l.Place().Read(ctx, m.Backup.BaseObject, 1)
