@@ -12,7 +12,6 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
-	"limpet/wear"
 )
 
 const (
@@ -58,19 +57,18 @@ func (r *replica) snapshotParts(ctx context.Context) (parts []damage.Part) {
 	}
 	own := backup.Series("", r.local.Hello().Name, r.clusterID())
 	all = slices.DeleteFunc(all, func(s backup.Snapshot) bool { return !strings.HasSuffix(s.Series, own) })
-	for i, s := range all {
+	for _, s := range all {
 		parts = append(parts, damage.Part{Files: []string{s.Location}, Check: func(ctx context.Context) error {
-			return r.checkSnapshot(ctx, folder, s, i == len(all)-1)
+			return r.checkSnapshot(ctx, folder, s)
 		}})
 	}
 	return parts
 }
 
-func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot, isNewest bool) error {
+// checkSnapshot compares the hash. The rows were checked when the snapshot was taken, and checking them again would
+// write an unpacked copy to the card.
+func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot) error {
 	err := folder.Verify(ctx, s)
-	if err == nil && isNewest {
-		err = r.checkSnapshotRows(ctx, s)
-	}
 	if errors.Is(err, backup.ErrNoSnapshot) {
 		return nil // it was pruned meanwhile
 	}
@@ -78,20 +76,4 @@ func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup
 		r.damage.Found(s.Location, err)
 	}
 	return err
-}
-
-// checkSnapshotRows reads a snapshot as a restore does, and returns its damage. Its hash covers only what was written,
-// which may have been wrong already. An encrypted snapshot cannot be read, and a compressed one needs space.
-func (r *replica) checkSnapshotRows(ctx context.Context, s backup.Snapshot) error {
-	contents, database, err := backup.Open(ctx, s.Location, r.cfg.DataDir, nil)
-	switch {
-	case errors.Is(err, backup.ErrDamaged):
-		return err
-	case err != nil:
-		r.log.Info("only the hash of the newest snapshot was checked", "file", s.Location, "reason", err)
-		return nil
-	case contents.Compressed != "":
-		r.wear.Add(wear.Snapshots, contents.Bytes, 0)
-	}
-	return database.Close()
 }

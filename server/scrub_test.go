@@ -2,7 +2,6 @@ package server
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
@@ -228,19 +227,24 @@ func testBoardsShowTheDamageOfTheWitness(t *testing.T) {
 	}
 }
 
-// TestScrubReadsTheRowsOfASnapshot has a snapshot whose value was wrong before its hash was computed.
-func TestScrubReadsTheRowsOfASnapshot(t *testing.T) {
+func TestScrubUnpacksNoSnapshot(t *testing.T) {
+	testtime.Long(t)
+	disk := mountLoopDisk(t)
 	simulate(t, func(t *testing.T) {
 		cfg := newConfig(t)
-		cfg.ScrubEvery, cfg.Snapshots.Compress = testScrubEvery, false
+		cfg.DataDir = filepath.Join(disk.dir, "data")
+		cfg.ScrubEvery = time.Minute
+		cfg.Snapshots.Compress = true
 		m := start(t, cfg)
-		m.put("k", "the right value")
-		file := m.takeSnapshot()
-		data, err := os.ReadFile(file)
-		mustDo(t, err)
-		data = bytes.ReplaceAll(data[:len(data)-sha256.Size], []byte("the right"), []byte("the wrong"))
-		sum := sha256.Sum256(data)
-		writeAt(t, file, 0, string(data)+string(sum[:]))
-		testtime.Until(t, "the finding", func() bool { return m.damage.Summary().Found > 0 })
+		m.put("large", strings.Repeat("x", 1<<20))
+		m.takeSnapshot()
+		time.Sleep(cfg.ScrubEvery * 5 / 2) // the first scheduled snapshot is taken meanwhile
+
+		began := time.Now()
+		_, before := disk.traffic()
+		testtime.Until(t, "a pass", func() bool { return m.damage.Summary().LastScrub.After(began) })
+		if _, after := disk.traffic(); after-before > 256<<10 {
+			t.Errorf("a pass has written %d bytes", after-before)
+		}
 	})
 }
