@@ -7,6 +7,10 @@ import (
 
 // checkEverything checks all pages, rows and records of a file at a position.
 func checkEverything(ctx context.Context, c *conn, at position, d depth) error {
+	if _, err := sweep(ctx, c, at); err == nil {
+		return scanAllRecords(c, at, nil)
+	}
+
 	if err := scanAllRows(ctx, c, at, d, nil); err != nil { // first, since it can name a key
 		return err
 	}
@@ -34,6 +38,10 @@ func checkAllButValues(ctx context.Context, c *conn, at position) (heads []*stor
 
 // checkStructure checks all that needs one state of the whole file: the sum of the rows, the records and the pages.
 func checkStructure(ctx context.Context, c *conn, at position) error {
+	if _, err := sweep(ctx, c, at); err == nil {
+		return scanAllRecords(c, at, nil)
+	}
+
 	sum := int64(0)
 	err := c.scan(ctx, "SELECT id FROM revisions", func(cols []column) error {
 		sum += sumOfID(ID(cols[0].Int))

@@ -114,10 +114,15 @@ func checkContent(c *conn, ours position, room int64) (*keyIndex, position, erro
 	if room == noIndex {
 		return nil, at, checkEverything(context.Background(), c, at, withKeptValues)
 	}
-	if err := quickCheck(context.Background(), c); err != nil {
-		return nil, at, err
+
+	unchecked := headsOnly
+	if _, err := sweep(context.Background(), c, at); err != nil {
+		unchecked = withKeptValues
+		if err := quickCheck(context.Background(), c); err != nil {
+			return nil, at, err
+		}
 	}
-	index, err := scanIndex(c, at, withKeptValues, room)
+	index, err := scanIndex(c, at, unchecked, room)
 	return index, at, err
 }
 
@@ -136,11 +141,14 @@ func checkPosition(c *conn) (position, error) {
 }
 
 // quickCheck makes SQLite check every page, also those that have no rows.
-func quickCheck(ctx context.Context, c *conn) error {
+func quickCheck(ctx context.Context, c *conn) error { return quickCheckOf(ctx, c, "1") }
+
+// quickCheckOf takes the name of a table, or for the whole file a limit of errors.
+func quickCheckOf(ctx context.Context, c *conn, argument string) error {
 	if err := checkFirstPage(c); err != nil {
 		return err
 	}
-	return c.scan(ctx, "PRAGMA quick_check(1)", func(row []column) error {
+	return c.scan(ctx, "PRAGMA quick_check("+argument+")", func(row []column) error {
 		text := row[0].String()
 		if text != "ok" {
 			return damagef("quick_check: %s", strings.ReplaceAll(text, "\n", " "))

@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +21,7 @@ type FileSummary struct {
 
 // Inspect checks a database file completely: its header, its schema, every page and every row. No
 // program may write the file meanwhile. Inspect changes nothing and ignores a WAL beside the file.
-// Its memory does not grow with the file. It calls record, if that is not nil, for each record.
+// It needs a hundredth of the file in memory, or less. It calls record, if that is not nil, for each record.
 // tail is how many bytes follow after the last page, for example a checksum.
 //
 // If the file is damaged or no limpet database, Inspect returns ErrImageRefused with the reason. It
@@ -42,7 +41,7 @@ func Inspect(ctx context.Context, file string, tail int64, record func(kind, nam
 		return nil, refusedError(file, err)
 	}
 	p := &FileSummary{Bytes: info.Size() - tail}
-	if err = errors.Join(p.read(ctx, file, c, record), c.close()); err != nil {
+	if err = errors.Join(p.read(ctx, c, record), c.close()); err != nil {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
@@ -52,26 +51,25 @@ func Inspect(ctx context.Context, file string, tail int64, record func(kind, nam
 }
 
 // read does the checks that need a connection, and sets all fields but Bytes.
-func (p *FileSummary) read(
-	ctx context.Context, file string, c *conn, record func(kind, name string, data []byte) error,
-) error {
+func (p *FileSummary) read(ctx context.Context, c *conn, record func(kind, name string, data []byte) error) error {
 	at, err := checkPosition(c)
 	if err != nil {
 		return err
 	}
 	p.Rev, p.Floor, p.Applied, p.Owner = at.rev, at.floor, at.applied, at.owner
-	second, err := openImmutable(file)
-	if err != nil {
+	if rows, err := sweep(ctx, c, at); err == nil {
+		p.Versions = rows
+		return scanAllRecords(c, at, record)
+	}
+
+	if err := quickCheck(ctx, c); err != nil {
 		return err
 	}
-	pagesChecked := make(chan error)
-	// Owner: this call, which waits for it. Both checks read the whole file, so they share the page cache.
-	go func() { pagesChecked <- errors.Join(quickCheck(ctx, second), second.close()) }()
 	err = scanAllRows(ctx, c, at, withValues, func(*storedRow) error {
 		p.Versions++
 		return nil
 	})
-	if err := cmp.Or(<-pagesChecked, err); err != nil {
+	if err != nil {
 		return err
 	}
 	return scanAllRecords(c, at, record)

@@ -172,6 +172,9 @@ func (r *Remains) checkStructure(ctx context.Context, c *conn) error {
 	if err := c.checkSchema(); err != nil || len(r.Damage) > 0 {
 		return err // quick_check would repeat known damage
 	}
+	if r.rows.sweptPages > 0 && checkOtherPages(ctx, c, r.rows.sweptPages) == nil {
+		return nil
+	}
 	return quickCheck(ctx, c)
 }
 
@@ -208,29 +211,11 @@ func (r *Remains) readTransaction(ctx context.Context, c *conn, progress func(do
 	if err := c.exec("BEGIN"); err != nil {
 		return err
 	}
-	count, err := c.int64("PRAGMA page_count")
+	f, err := c.pageFile(ctx)
 	if err != nil {
 		return err
 	}
-	size, err := c.int64("PRAGMA page_size")
-	if err != nil {
-		return err
-	}
-	getPage, err := c.prepare("SELECT data FROM sqlite_dbpage WHERE pgno = ?")
-	if err != nil {
-		return err
-	}
-	read := func(number uint32) (data []byte, err error) {
-		err = getPage.query(func(cols []column) error {
-			data = cols[0].Bytes
-			return errStop
-		}, int64(number))
-		if err == nil && len(data) != int(size) {
-			err = fmt.Errorf("it has %d bytes", len(data))
-		}
-		return data, err
-	}
-	r.readTables(ctx, pages.File{Size: int(size), Count: uint32(count), Read: read}, progress)
+	r.readTables(ctx, f, progress)
 	return r.checkStructure(ctx, c)
 }
 

@@ -32,6 +32,7 @@ type rowRemains struct {
 	isShuffled bool
 	isVerified bool // rows_sum has shown that no row is missing
 	damaged    []*Damage
+	sweptPages int64 // the result of sweepRows, if that has found the table intact
 }
 
 type foundRow struct {
@@ -89,7 +90,10 @@ func (r *Remains) readTables(ctx context.Context, f pages.File, progress func(do
 	}
 	r.readMeta(f)
 	stored := r.at
-	r.readRows(&f, stored.rowsSum)
+	if !r.takeIntactRows(&f) {
+		done = 0
+		r.readRows(&f, stored.rowsSum)
+	}
 	r.readRecords(f, stored.recordsSum)
 	if !r.hasPosition {
 		r.at = emptyPosition
@@ -162,6 +166,28 @@ func decodeCell(c *pages.Cell, hasChecksums bool) (row storedRow, hasHead bool, 
 		err = &Damage{ID: row.ID, Key: row.Key, Err: fmt.Errorf("the value is incomplete: %w", c.Cut)}
 	}
 	return row, true, err
+}
+
+// takeIntactRows sets rows if a sweep finds them intact, and reports whether it did.
+func (r *Remains) takeIntactRows(f *pages.File) bool {
+	if !r.hasChecksums || !r.hasPosition {
+		return false
+	}
+
+	var found []foundRow
+	count, err := sweepRows(*f, r.at, func(row storedRow, place pages.Place, valueBytes int64) {
+		found = append(found, foundRow{
+			id: row.ID, key: strings.Clone(row.Key), lease: row.Lease, time: row.time, checksum: row.checksum,
+			bytes: row.size() + valueBytes, file: f, place: place, hasChecksum: true, isTombstone: row.Tombstone(),
+		})
+	})
+	if err != nil {
+		return false
+	}
+
+	slices.SortFunc(found, func(a, b foundRow) int { return cmp.Compare(a.id, b.id) })
+	r.rows = rowRemains{found: found, isVerified: true, sweptPages: count}
+	return true
 }
 
 // readRows sets rows. sum is rows_sum, which may be damaged.

@@ -3,6 +3,7 @@ package pages
 import (
 	"bytes"
 	"database/sql/driver"
+	"hash/crc32"
 	"reflect"
 	"testing"
 )
@@ -52,5 +53,32 @@ func FuzzWalk(f *testing.F) {
 		}}
 		walk.Tree(3)
 		walk.Orphans(func() {})
+	})
+}
+
+// FuzzSweep checks that no bytes cause a panic, and that a walk can read each table that a sweep accepts.
+func FuzzSweep(f *testing.F) {
+	intact := smallFile()
+	intact[smallPage] = mappedRoot
+	copy(intact[2*smallPage+5:], intact[2*smallPage+8:][:2]) // the content begins with the cell
+	intact[len(intact)-4] = typeBlob + 4
+	f.Add(intact)
+
+	f.Fuzz(func(t *testing.T, database []byte) {
+		file := Open(bytes.NewReader(database), int64(len(database)), smallPage)
+		_, err := file.Sweep(3, func(*Cell, int64) (uint32, error) { return crc32.Checksum([]byte("ab"), castagnoli), nil })
+		if err != nil {
+			if bytes.Equal(database, intact) {
+				t.Error(err)
+			}
+			return
+		}
+
+		walk := Walk{File: file, HasRowID: true, Visit: func(c *Cell, err error) {
+			if err != nil || c.Cut != nil {
+				t.Errorf("the walk got %v and %v", c, err)
+			}
+		}}
+		walk.Tree(3)
 	})
 }

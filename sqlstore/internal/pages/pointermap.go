@@ -2,6 +2,7 @@ package pages
 
 import (
 	"encoding/binary"
+	"fmt"
 	"iter"
 	"slices"
 )
@@ -12,12 +13,54 @@ const (
 	firstMapPage  = 2
 	mapEntryBytes = 5
 
-	mappedFree  = 2
-	mappedChild = 5 // a page of a tree, other than its root
+	mappedRoot          = 1
+	mappedFree          = 2
+	mappedFirstOverflow = 3
+	mappedLaterOverflow = 4
+	mappedChild         = 5 // a page of a tree, other than its root
 )
 
 // mapPeriod returns the distance between two pages of the pointer map.
 func (f File) mapPeriod() uint32 { return uint32(f.Size/mapEntryBytes + 1) }
+
+// lockOffset is in a page that SQLite never uses.
+const lockOffset = 1 << 30
+
+// pointerMap is a copy of the whole map, from which claim removes entries.
+type pointerMap struct {
+	entries []byte // by page number
+	claimed int64  // pages, with those of the map itself and the one at lockOffset
+}
+
+func (f File) readPointerMap() (pointerMap, error) {
+	m := pointerMap{entries: make([]byte, (int64(f.Count)+1)*mapEntryBytes)}
+	for number := uint32(firstMapPage); number <= f.Count; number += f.mapPeriod() {
+		data, err := f.page(number)
+		if err != nil {
+			return m, err
+		}
+		copy(m.entries[(number+1)*mapEntryBytes:], data[:(f.mapPeriod()-1)*mapEntryBytes])
+		m.claimed++
+	}
+
+	if lockPage := uint32(lockOffset/f.Size + 1); lockPage <= f.Count {
+		m.entries[lockPage*mapEntryBytes] = 0
+		m.claimed++
+	}
+	return m, nil
+}
+
+// claim returns an error unless the map has a page with this kind and parent, which was not claimed before.
+func (m *pointerMap) claim(number uint32, kind byte, parent uint32) error {
+	at := int64(number) * mapEntryBytes
+	if at >= int64(len(m.entries)) || m.entries[at] != kind || binary.BigEndian.Uint32(m.entries[at+1:]) != parent {
+		return fmt.Errorf("page %d does not belong to page %d", number, parent)
+	}
+
+	m.entries[at] = 0
+	m.claimed++
+	return nil
+}
 
 // Scattered yields the offset and the size of each part of the file into which a walk of the tables would jump more
 // than once for each so many bytes. Leaves that were written in the order of their rows share their parent.
