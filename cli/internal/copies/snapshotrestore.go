@@ -96,6 +96,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		restoring := restoringOf(c, d.Path)
 		searchSnapshotPlaces(c, restoring.Earlier, name, title, contents.Revision)
 		restoring.Tail, restoring.From = d.Tail, contents.Cluster
+		restoring.IsChecked = true
 		out, err := b.makeMember(c, cfg, restoring, fmt.Sprintf("read revision %d from %s\n", contents.Revision, title))
 		if err != nil {
 			return err

@@ -35,6 +35,8 @@ type Restoring struct {
 	// IsBuilt says that this process has just built the database, which has checked it, and does not need it any more.
 	// It is then moved if possible, and not checked again.
 	IsBuilt bool
+	// IsChecked says that this process has just checked the database. Only its copy is checked again.
+	IsChecked bool
 	// IsImported says that the data is from another store. If the settings of the first start name other members,
 	// the member serves only after they have joined.
 	IsImported bool

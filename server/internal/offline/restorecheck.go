@@ -87,7 +87,7 @@ func checkSource(ctx context.Context, r Restoring, dir string) (rev int64, _ err
 
 // inspect returns the revision and the size of the database. It checks the database, unless that has just been done.
 func (r Restoring) inspect(ctx context.Context) (*sqlstore.FileSummary, error) {
-	if !r.IsBuilt {
+	if !r.IsBuilt && !r.IsChecked {
 		return sqlstore.Inspect(ctx, r.Database, r.Tail, nil)
 	}
 	info, err := os.Stat(r.Database)
@@ -95,7 +95,7 @@ func (r Restoring) inspect(ctx context.Context) (*sqlstore.FileSummary, error) {
 		return nil, err
 	}
 	extent, err := sqlstore.ReadRecords(r.Database, nil)
-	return &sqlstore.FileSummary{Rev: extent.Rev, Bytes: info.Size()}, err
+	return &sqlstore.FileSummary{Rev: extent.Rev, Bytes: info.Size() - r.Tail}, err
 }
 
 // freeBytes returns the free space on the disk of a folder, which may not exist yet.
