@@ -66,6 +66,7 @@ var allowedImports = []importRule{
 		"internal/finding", "internal/member/settings", "internal/plural", "cli/internal/program",
 	}},
 	{"cli/internal/k3smove", []string{
+		"internal/fileutil",
 		"archive", "internal/finding", "migrate", "textfile",
 		"cli/connect", "cli/internal/change", "cli/internal/k3s", "cli/internal/program",
 		"cli/printer", "cluster", "safefile", "server", "server/datadir", "cli/internal/lazy",
@@ -208,7 +209,7 @@ var allowedImports = []importRule{
 	}},
 	{"backup", []string{
 		"internal/encryption", "txn", "sqlstore", "safefile", "textfile", "internal/fileutil", "internal/damage",
-		"internal/proxyenv", "internal/wait", "internal/disks",
+		"internal/proxyenv", "internal/wait",
 	}},
 	{"cluster", []string{
 		"cluster/internal/report", "internal/finding", "internal/events", "internal/member/keymemory",
@@ -239,6 +240,7 @@ var allowedImports = []importRule{
 		"internal/kubelease", "internal/plural",
 	}},
 	{"raftfsm/internal/logdir", []string{
+		"internal/fileutil",
 		"raftfsm/internal/transport", "raftfsm/internal/raftlog", "raftfsm/internal/entry", "txn", "sqlstore",
 		"safefile", "internal/wait", "internal/damage",
 	}},
@@ -307,6 +309,7 @@ var allowedImports = []importRule{
 	{"internal/snapshotcall", nil},
 	{"internal/events", []string{"internal/damage", "internal/wait"}},
 	{"internal/finding", []string{"internal/wait"}},
+	{"internal/fileutil", []string{"internal/disks"}},
 	{"internal/damage", []string{"internal/disks", "safefile", "internal/wait"}},
 	{"safefile", nil},
 	{"textfile", nil},
@@ -316,7 +319,6 @@ var allowedImports = []importRule{
 	{platformPackage, nil},
 	{pointPackage, nil},
 	{"internal/disks", nil},
-	{"internal/fileutil", nil},
 	{"internal/manual", nil},
 	{"internal/plural", nil},
 	{"internal/revtime", nil},

@@ -67,7 +67,7 @@ first_end_to_end() {
 	tests guides go test -C e2e -timeout 30m ./guide
 	tests kube only e2e/kube TestDeploymentIsScaledRolledAndCollected
 	tests browser only e2e/kube TestConsole/cluster
-	tests memory only e2e/memory TestLargePutsAtOnce
+	tests memory only e2e/memory TestLargePutsAtOnce TestLargeFilesArePaced
 	tests s3 only e2e/s3 TestCommands
 	tests clients only e2e/conformance TestEtcdClientNode TestEtcdClientPython
 	tests monitoring make e2e-monitoring

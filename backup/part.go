@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/platform"
 	"limpet/internal/point"
@@ -20,13 +19,13 @@ import (
 
 // part is a file that is not complete yet. It is locked while it is open, so that other processes do not
 // remove it.
-type part struct{ *os.File }
+type part struct {
+	*os.File
+	paced *fileutil.PacedWriter
+}
 
 // partPattern matches the names of parts, also in a folder that other programs use.
 const partPattern = ".limpet-*" + partSuffix
-
-// pieceBytes is what a card writes in about 13 ms.
-const pieceBytes = 128 << 10
 
 // newPart creates a part. It first removes the parts in the folder that no process writes any more, because
 // it was killed or the power failed.
@@ -42,7 +41,7 @@ func newPart(dir string) (*part, error) {
 		}
 		locked, err := lockPart(f)
 		if locked {
-			return &part{f}, nil
+			return &part{f, fileutil.Paced(f)}, nil
 		}
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close(), point.Remove(f.Name()))
@@ -75,7 +74,10 @@ func lockPart(f *os.File) (locked bool, err error) {
 }
 
 // Write implements io.Writer.
-func (p *part) Write(data []byte) (int, error) { return point.Write(p.File, data) }
+func (p *part) Write(data []byte) (int, error) { return p.paced.Write(data) }
+
+// ReadFrom implements io.ReaderFrom. With the method of the file, io.Copy would bypass Write.
+func (p *part) ReadFrom(r io.Reader) (int64, error) { return io.Copy(p.paced, r) }
 
 // remove removes the file.
 func (p *part) remove() error { return errors.Join(point.Remove(p.Name()), p.Close()) }
@@ -84,7 +86,7 @@ func (p *part) remove() error { return errors.Join(point.Remove(p.Name()), p.Clo
 // an error without replace. Files that root creates get the owner of the folder, who has to be able to read
 // them.
 func (p *part) moveTo(path string, replace bool) error {
-	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), p.writeBack(), point.Sync(p.File)); err != nil {
+	if err := errors.Join(giveToOwnerOf(filepath.Dir(path), p.File), point.Sync(p.File)); err != nil {
 		return errors.Join(err, p.remove())
 	}
 	if err := CheckFile(path); err != nil {
@@ -102,21 +104,6 @@ func (p *part) moveTo(path string, replace bool) error {
 		return errors.Join(err, p.remove())
 	}
 	return errors.Join(p.syncMove(filepath.Dir(path)), p.Close())
-}
-
-// writeBack sends all but the last piece of the file to a local disk, one piece at a time. A sync would queue the
-// whole file, and on a card each write of a member would wait for seconds behind it.
-func (p *part) writeBack() error {
-	info, err := p.Stat()
-	if err != nil || info.Size() <= pieceBytes || disks.Of(filepath.Dir(p.Name())).IsRemote {
-		return err
-	}
-	for at := int64(0); at+pieceBytes < info.Size() && err == nil; at += pieceBytes {
-		if err = point.At(p.Name(), "write"); err == nil {
-			err = platform.WriteBack(p.File, at, pieceBytes)
-		}
-	}
-	return err
 }
 
 // syncMove makes it durable that the part was renamed into dir. FAT has no journal, and keeps the size and the

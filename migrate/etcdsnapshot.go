@@ -27,7 +27,7 @@ import (
 
 const (
 	// etcdBatchBytes limits the memory of a transaction of bbolt. A single value may be larger.
-	etcdBatchBytes = 4 << 20
+	etcdBatchBytes = 1 << 20
 	// etcdEntryOverhead is about how much memory an entry needs in a transaction, besides its key and value.
 	etcdEntryOverhead = 128
 	// etcdPageBytes is the page size of most machines. bbolt reads all page sizes on every machine.
@@ -130,6 +130,9 @@ type etcdWriter struct {
 	tx           *bbolt.Tx // nil after finish
 	pending      int       // bytes in tx
 	lastRevision int64     // revision of the last row that was written
+
+	paced *fileutil.PacedWriter
+	size  int64 // of the database after the last commit
 }
 
 // newEtcdWriter creates all buckets in the file out.
@@ -152,7 +155,7 @@ func newEtcdWriter(out *os.File) (*etcdWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &etcdWriter{db: db}
+	w := &etcdWriter{db: db, paced: fileutil.Paced(out)}
 	err = w.begin()
 	for _, name := range etcdBuckets {
 		if err == nil {
@@ -174,7 +177,15 @@ func (w *etcdWriter) begin() (err error) {
 func (w *etcdWriter) commit() error {
 	tx := w.tx
 	w.tx = nil
-	return tx.Commit()
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+
+	return w.db.View(func(tx *bbolt.Tx) error {
+		added := tx.Size() - w.size
+		w.size += added
+		return w.paced.Wrote(added)
+	})
 }
 
 // put writes an entry. It begins a new transaction if the current one is large enough.
@@ -294,14 +305,8 @@ func authEntries(r *auth.Rules) ([]etcdEntry, error) {
 
 // finish commits the last transaction and returns the size of the database.
 func (w *etcdWriter) finish() (size int64, err error) {
-	if err := w.commit(); err != nil {
-		return 0, err
-	}
-	err = w.db.View(func(tx *bbolt.Tx) error {
-		size = tx.Size()
-		return nil
-	})
-	return size, err
+	err = w.commit()
+	return w.size, err
 }
 
 // close closes the database, and rolls back a transaction that was not finished.

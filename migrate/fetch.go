@@ -9,6 +9,8 @@ import (
 	"os"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"limpet/internal/fileutil"
 )
 
 // Fetch saves a snapshot of a running etcd as a new file. progress is called with the number of bytes. Fetch
@@ -35,7 +37,7 @@ func Fetch(ctx context.Context, client *clientv3.Client, file string, progress P
 		return err
 	}
 	from := &countingReader{r: r, progress: progress}
-	_, err = io.Copy(out, from)
+	_, err = io.Copy(fileutil.Paced(out), from)
 	err = errors.Join(err, out.Close())
 	switch {
 	case from.err != nil:

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"limpet/auth"
+	"limpet/internal/fileutil"
 	"limpet/sqlstore"
 	"limpet/txn"
 )
@@ -29,6 +30,7 @@ var keyRanges = [][2]string{{"/", "0"}, {"\x01", "\x7f"}, {"\x00", "\x00"}}
 // of their revisions, so they wait in a file.
 type keyList struct {
 	file    *os.File // one marshalled mvccpb.KeyValue after the other
+	paced   *fileutil.PacedWriter
 	entries []listEntry
 	rev     int64
 	ttls    map[int64]int64 // by lease ID; 0 if the server has no leases, so that the ID is the TTL
@@ -52,6 +54,7 @@ func ListKeys(ctx context.Context, client *clientv3.Client, file string, progres
 	}
 	l := &keyList{file: f, ttls: make(map[int64]int64), notes: []string{"the server does not support snapshots, " +
 		"so only its current keys were imported, without history, users or roles. TTLs restart at their full length"}}
+	l.paced = fileutil.Paced(f)
 	if err := l.fetch(ctx, client, progress); err != nil {
 		return nil, errors.Join(fmt.Errorf("list the keys: %w", err), l.Close())
 	}
@@ -130,7 +133,7 @@ func (l *keyList) list(ctx context.Context, pages pageReader, count int64, progr
 		last = kv
 		data, err := proto.Marshal(kv)
 		if err == nil && l.entries == nil {
-			_, err = l.file.Write(data)
+			_, err = l.paced.Write(data)
 		}
 		if err := cmp.Or(err, l.readTTL(ctx, pages.client, kv.Lease)); err != nil {
 			return nil, err

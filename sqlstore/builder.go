@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/point"
 )
 
@@ -33,6 +34,9 @@ type Builder struct {
 	writeConn // its conn is nil once it is closed
 	lastID    ID
 	finished  bool // Finish has succeeded, and Publish was not called yet
+
+	file  *os.File // for paced; SQLite writes through its own descriptor
+	paced *fileutil.PacedWriter
 }
 
 // Build starts a database that will be at path, where no file may exist. It removes what an
@@ -61,13 +65,13 @@ func (b *Builder) open(checksums bool) error {
 	if err != nil {
 		return err
 	}
-	if err := f.Close(); err != nil {
-		return err
-	}
 	c, err := openConn(b.tempPath(), builderPragmas)
 	if err != nil {
-		return err
+		return errors.Join(err, f.Close())
 	}
+
+	b.file = f
+	b.paced = fileutil.Paced(f)
 	c.db.Buffer()
 	b.writeConn, err = createTables(c, checksums)
 	b.conn = c
@@ -83,6 +87,20 @@ func (b *Builder) Add(r *Row, unixMilli int64) error {
 	}
 	return b.writeError(b.insertOne(r, unixMilli))
 }
+
+func (b *Builder) insertOne(r *Row, unixMilli int64) error {
+	return b.pace(b.writeConn.insertOne(r, unixMilli))
+}
+
+// pace takes the result of a statement. Unless that is an error, it paces the pages that SQLite has written.
+func (b *Builder) pace(err error) error {
+	if err != nil {
+		return err
+	}
+	return b.paced.Wrote(b.conn.db.DatabaseBytesWritten())
+}
+
+func (b *Builder) insertStored(r *storedRow) error { return b.insertOne(&r.Row, r.time) }
 
 // accept returns an error unless r can be the next row.
 func (b *Builder) accept(r *Row) error {
@@ -179,7 +197,7 @@ func (b *Builder) close() error {
 	}
 	c := b.conn
 	b.conn = nil
-	return c.close()
+	return errors.Join(c.close(), b.file.Close())
 }
 
 // Discard removes the file of a build that was not published. After Publish it does nothing.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/safefile"
 )
@@ -32,7 +33,7 @@ func copyFile(from, to, temp string) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(out, in)
+	_, err = io.Copy(fileutil.Paced(out), in)
 	if err == nil {
 		err = point.Sync(out)
 	}

@@ -81,7 +81,7 @@ func (r *Replayer) addRows(updates []Update) error {
 	}
 	group := rowGroup{w: &r.b.writeConn}
 	for i := range updates {
-		if err := group.add(&updates[i].Row, updates[i].Time); err != nil {
+		if err := r.b.pace(group.add(&updates[i].Row, updates[i].Time)); err != nil {
 			return r.b.writeError(err)
 		}
 	}
@@ -96,7 +96,7 @@ func (r *Replayer) compact(floor int64) error {
 		var rows []ID
 		rows, end = r.index.lowestCompacted(&unshared, r.floor)
 		for _, id := range rows {
-			if err := r.b.removeRow(id); err != nil {
+			if err := r.b.pace(r.b.removeRow(id)); err != nil {
 				return err
 			}
 		}

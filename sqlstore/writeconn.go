@@ -87,8 +87,6 @@ func (w *writeConn) insertOne(r *Row, unixMilli int64) error {
 	return w.insertRow.exec()
 }
 
-func (w *writeConn) insertStored(r *storedRow) error { return w.insertOne(&r.Row, r.time) }
-
 // insertLost inserts a row without its value. Its head keeps the CRC of the value, so that reads fail, and a good copy
 // can still be recognised.
 func (w *writeConn) insertLost(head *storedRow) error {

@@ -41,7 +41,16 @@ func SyncFileSystem(f *os.File) error {
 // WriteBack sends a part of f to the disk, and waits for that. It makes nothing durable. The kernel reports an error
 // of the disk only once, so the next sync would not repeat the one that WriteBack returns.
 func WriteBack(f *os.File, offset, size int64) error {
-	switch err := unix.SyncFileRange(int(f.Fd()), offset, size, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err {
+	return syncRange(f, offset, size, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+}
+
+// SendUpTo is WriteBack for the beginning of f, except that it waits only for what was sent before.
+func SendUpTo(f *os.File, end int64) error {
+	return syncRange(f, 0, end, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
+}
+
+func syncRange(f *os.File, offset, size int64, flags int) error {
+	switch err := unix.SyncFileRange(int(f.Fd()), offset, size, flags); err {
 	case nil, unix.ENOSYS, unix.EPERM, unix.EINVAL: // a sandbox may lack the call
 		return nil
 	default:

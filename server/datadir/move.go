@@ -158,7 +158,7 @@ func copyFiles(ctx context.Context, from, to string, progress *fileutil.Progress
 		if err != nil {
 			return err
 		}
-		progress.W = copied
+		progress.W = fileutil.Paced(copied)
 		// Untested: the sync below saves the same bytes, but the kernel may have forgotten a write error by then.
 		return errors.Join(fileutil.Copy(ctx, progress, f, 0, nil), point.Sync(copied), copied.Close())
 	})

@@ -23,6 +23,7 @@ import (
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/fileutil"
 	"limpet/internal/plural"
 	"limpet/internal/point"
 	"limpet/migrate"
@@ -188,7 +189,7 @@ func writeKeys(ctx context.Context, c *cli.Context, from *clientv3.Client) (err 
 	if err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(f, 1<<16)
+	w := bufio.NewWriterSize(fileutil.Paced(f), 1<<16)
 	keys, rev, err := migrate.Dump(ctx, from, c.String("prefix"), w, progress)
 	if err = errors.Join(err, w.Flush(), point.Sync(f)); err == nil {
 		err = point.Rename(f.Name(), out)

@@ -17,6 +17,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
+	"limpet/internal/fileutil"
 	"limpet/internal/shell"
 	"limpet/migrate"
 	"limpet/server/datadir"
@@ -91,7 +92,7 @@ func (b *board) saveEtcd(ctx context.Context, url, file string) error {
 		if err != nil {
 			return err
 		}
-		_, err = io.Copy(out, resp.Snapshot)
+		_, err = io.Copy(fileutil.Paced(out), resp.Snapshot)
 		return errors.Join(err, out.Close())
 	})
 }

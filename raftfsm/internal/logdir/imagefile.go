@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/raftfsm/internal/transport"
 	"limpet/sqlstore"
@@ -64,7 +65,7 @@ func (d *Dir) OpenImage(ctx context.Context, mustCheck bool) (int64, io.ReadClos
 
 // imageFile is a file that receives the output of SendImage.
 type imageFile struct {
-	file        *os.File
+	file        io.Writer
 	sum         hash.Hash
 	newestBytes []byte // the last bytes received, not written yet; they end with the checksum
 }
@@ -78,7 +79,7 @@ func receiveImage(path string, fill func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	image := &imageFile{file: f, sum: sha256.New()}
+	image := &imageFile{file: fileutil.Paced(f), sum: sha256.New()}
 	if err = fill(image); err == nil {
 		err = image.writeOldest(max(len(image.newestBytes)-sha256.Size, 0))
 	}
@@ -108,7 +109,7 @@ func (i *imageFile) Write(p []byte) (int, error) {
 // writeOldest moves the first n of newestBytes into the file.
 func (i *imageFile) writeOldest(n int) error {
 	i.sum.Write(i.newestBytes[:n])
-	_, err := point.Write(i.file, i.newestBytes[:n])
+	_, err := i.file.Write(i.newestBytes[:n])
 	i.newestBytes = append(i.newestBytes[:0], i.newestBytes[n:]...)
 	return err
 }

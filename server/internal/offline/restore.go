@@ -202,7 +202,7 @@ func (r *restoreRun) bringDatabase(ctx context.Context) (hash []byte, err error)
 	if err != nil {
 		return nil, err
 	}
-	hash, err = r.readDatabase(ctx, out)
+	hash, err = r.readDatabase(ctx, fileutil.Paced(out))
 	return hash, errors.Join(err, point.Sync(out), out.Close())
 }
 
