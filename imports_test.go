@@ -255,6 +255,7 @@ var allowedImports = []importRule{
 	{"raftfsm/internal/entry", []string{"txn"}},
 	{"internal/testbed/agedsite", nil},
 	{"internal/testbed/stories", nil},
+	{"internal/testbed/statesearch", nil},
 	{"internal/testbed/damagematrix", nil},
 	{"internal/testbed/brokenbuild", nil},
 	{"internal/testbed/brokenbuild/mutant", nil},
