@@ -44,7 +44,7 @@ func (m *model) checkSafety(s *state) error {
 		}
 		onBoard = onBoard || complete && i != witness
 	}
-	if !onBoard {
+	if !onBoard && !s.hasLost {
 		return errNotOnBoard
 	}
 	return nil
@@ -76,8 +76,17 @@ func (m *model) afterTimeouts(s state) state {
 	return s
 }
 
-// checkProgress checks that each smallest quorum can go on alone, or waits if it must.
+// checkProgress checks that each smallest quorum can go on alone, or waits if it must. After a loss, it checks
+// that all members together can.
 func (m *model) checkProgress(s *state) error {
+	if s.hasLost {
+		// An overflow may have left the lost entries on no disk. A new term of the witness may be beyond the bounds.
+		if w := &s.members[witness]; w.overflowed || w.term > m.terms {
+			return nil
+		}
+		return m.checkSurvivors(s, 1<<m.size()-1)
+	}
+
 	for g := range group(1 << m.size()) {
 		if bits.OnesCount8(uint8(g)) != m.quorum() {
 			continue

@@ -4,13 +4,13 @@
 //
 //  1. A term has at most one leader.
 //  2. A committed entry never changes, and each later leader has it.
-//  3. A board has all committed entries on its disk.
+//  3. A board has all committed entries on its disk, unless a disk has lost some.
 //  4. The base of the witness, and the commit index of each member, cover only committed entries.
 //  5. Any quorum of survivors can elect a board and commit a new entry. The exception: if the witness has
-//     overflowed and the surviving boards lack its base, they elect no leader.
+//     overflowed and the surviving boards lack its base, they elect no leader. After a loss, all must run.
 //
-// The model leaves out membership changes, snapshots and log trimming of boards, reads, batches, damaged
-// disks and time. It also leaves out pre-votes, which only prevent elections.
+// The model leaves out membership changes, snapshots and log trimming of boards, reads, batches, a second
+// loss and time. It also leaves out pre-votes, which only prevent elections.
 //
 // To print the counterexamples for broken rules, and to search with other bounds:
 //
@@ -28,13 +28,16 @@ import (
 	"limpet/testtime"
 )
 
-var boundsFlag = flag.String("bounds", "", "search only with these bounds: boards=N,terms=N,entries=N[,early][,delay][,elected]")
+var boundsFlag = flag.String("bounds", "",
+	"search only with these bounds: boards=N,terms=N,entries=N[,early][,delay][,elected][,loss]")
 
 func TestInvariantsHold(t *testing.T) {
 	all := []string{
 		testtime.Size("boards=2,terms=3,entries=1,early", "boards=2,terms=3,entries=2,early"),
 		testtime.Size("boards=2,terms=2,entries=1,delay,elected", "boards=2,terms=2,entries=2,delay,elected"),
 		"boards=2,terms=2,entries=2,early",
+		testtime.Size("boards=2,terms=2,entries=1,early,loss", "boards=2,terms=2,entries=2,early,loss"),
+		testtime.Size("boards=2,terms=1,entries=2,early,loss", "boards=2,terms=3,entries=1,early,loss"),
 		"boards=4,terms=1,entries=2,early,elected",
 		"boards=4,terms=2,entries=1,elected",
 	}
@@ -76,6 +79,10 @@ const (
 	baseOnTwoBoards
 	answersUncommitted
 	commitsOldTerm
+	votesAfterLoss
+	campaignsAfterLoss
+	witnessVotesAfterLoss
+	barrierIsCommitIndex
 )
 
 // damage removes what a faulty witness loses in a restart.
@@ -95,6 +102,7 @@ func TestBrokenRulesAreFound(t *testing.T) {
 	const (
 		small      = "boards=2,terms=2,entries=2"
 		threeTerms = "boards=2,terms=3,entries=1"
+		withLoss   = "boards=2,terms=2,entries=2,elected,loss"
 		fourBoards = "boards=4,terms=2,entries=1,elected"
 	)
 	for _, c := range []struct {
@@ -122,6 +130,10 @@ func TestBrokenRulesAreFound(t *testing.T) {
 		{"the base is on only two of four boards", baseOnTwoBoards, fourBoards, errStuck},
 		{"raft is told that W has an uncommitted entry", answersUncommitted, small, errLeaderLacks},
 		{"the leader counts copies of an entry of an earlier term", commitsOldTerm, threeTerms, errLeaderLacks},
+		{"a board votes by what is left of its log", votesAfterLoss, withLoss, errLeaderLacks},
+		{"a member that has lost entries becomes a candidate", campaignsAfterLoss, withLoss, errLeaderLacks},
+		{"W votes by what is left of its log", witnessVotesAfterLoss, withLoss, errLeaderLacks},
+		{"the leader's commit index ends a restriction", barrierIsCommitIndex, withLoss, errLeaderLacks},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -143,10 +155,10 @@ func parseBounds(t *testing.T, text string) (m model) {
 	if err != nil || m.boards != 2 && m.boards != 4 || m.terms < 1 || m.terms > maxTerms || m.entries >= maxEntries {
 		t.Fatalf("got bounds %q, want 2 or 4 boards, 1 to %d terms and at most %d entries", text, maxTerms, maxEntries-1)
 	}
-	options := map[string]*bool{"early": &m.early, "delay": &m.delay, "elected": &m.elected}
+	options := map[string]*bool{"early": &m.early, "delay": &m.delay, "elected": &m.elected, "loss": &m.loss}
 	for _, name := range strings.Split(text, ",")[3:] {
 		if options[name] == nil {
-			t.Fatalf("got option %q, want early, delay or elected", name)
+			t.Fatalf("got option %q, want early, delay, elected or loss", name)
 		}
 		*options[name] = true
 	}

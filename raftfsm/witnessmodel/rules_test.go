@@ -10,6 +10,7 @@ type model struct {
 	early   bool // boards may store an entry before the leader's disk has it
 	delay   bool // one request at a time may stay in the network; all others arrive at once or never
 	elected bool // the search starts after all members have voted for A in term 1
+	loss    bool // one disk may lose the end of its log, once
 	fault   fault
 }
 
@@ -28,6 +29,9 @@ const (
 	write
 	commit
 	overflow
+	loseKnownEnd
+	loseUnknownEnd
+	askBarrier
 	// The remaining actions are requests to another member.
 	requestVote
 	appendEntry
@@ -51,6 +55,7 @@ func (m *model) steps(list []step, s *state) []step {
 	for i := range m.size() {
 		list = m.electionSteps(list, s, i)
 		list = m.leaderSteps(list, s, i)
+		list = m.lossSteps(list, s, i)
 		// A restart keeps the commit index, an older one, or none.
 		for known := s.members[i].base; known <= s.members[i].commit; known++ {
 			list = append(list, step{action: restart, by: i, commit: known})
@@ -75,7 +80,8 @@ func (m *model) steps(list []step, s *state) []step {
 
 func (m *model) electionSteps(list []step, s *state, i id) []step {
 	n := &s.members[i]
-	if n.term < m.terms && (i != witness || m.witnessIsAsked(s)) {
+	isWhole := !n.mayLackEntries() || m.fault == campaignsAfterLoss
+	if n.term < m.terms && isWhole && (i != witness || m.witnessIsAsked(s)) {
 		list = append(list, step{action: campaign, by: i})
 	}
 	if n.role == candidate && m.count(n, witness, 1) >= m.quorum() {
@@ -226,6 +232,10 @@ func (m *model) apply(s *state, st step) {
 	case overflow:
 		n.trim(st.index)
 		n.overflowed = true
+	case loseKnownEnd, loseUnknownEnd:
+		s.lose(st)
+	case askBarrier:
+		m.askBarrier(n, &s.members[st.to])
 	default:
 		m.send(s, st)
 	}
@@ -241,6 +251,13 @@ func (m *model) send(s *state, st step) {
 	if st.term < to.term && (st.to != witness || m.fault != obeysOldLeader || st.action == requestVote) {
 		return
 	}
+	if st.action == requestVote && m.refusesAfterLoss(s, st) {
+		return
+	}
+	if m.loss && !s.hasLost && st.action == appendEntry && st.to == witness {
+		s.noteSegment(st)
+	}
+
 	to.learnTerm(st.term)
 	var answer uint8
 	var waits bool
@@ -251,6 +268,9 @@ func (m *model) send(s *state, st step) {
 		answer, waits = m.handleAppend(to, st), from.role == leader && st.by != witness
 	case setBase:
 		answer, waits = m.handleBase(to, st), from.role == leader
+	}
+	if st.to != witness {
+		to.endRestriction()
 	}
 	if waits && from.term == st.term {
 		from.answers[st.to] = max(from.answers[st.to], answer)
@@ -320,6 +340,10 @@ func (st step) String() string {
 		requestVote: fmt.Sprintf("asks %v for its vote", st.to),
 		appendEntry: fmt.Sprintf("sends %v entry %d", st.to, st.index+1),
 		setBase:     fmt.Sprint("sets the base to ", st.index),
+
+		loseKnownEnd:   fmt.Sprint("loses all after entry ", st.index),
+		loseUnknownEnd: fmt.Sprint("loses an unknown end after entry ", st.index),
+		askBarrier:     fmt.Sprintf("asks %v for a barrier", st.to),
 	}[st.action]
 	if st.action == appendEntry && st.entryTerm == 0 {
 		text = fmt.Sprintf("sends %v a heartbeat at %d", st.to, st.index)

@@ -58,6 +58,7 @@ type member struct {
 	log        raftLog
 	base       uint8 // 0 on a board
 	overflowed bool
+	lost       restriction
 
 	// These fields are in memory.
 	role    role
@@ -94,6 +95,9 @@ func (n member) String() string {
 	if n.base > 0 {
 		text += fmt.Sprint(" base=", n.base)
 	}
+	if n.lost.term != 0 {
+		text += fmt.Sprintf(" L=%d/t%d", n.lost.index, n.lost.term)
+	}
 	if n.overflowed {
 		text += " overflowed"
 	}
@@ -103,6 +107,9 @@ func (n member) String() string {
 type state struct {
 	members [maxMembers]member
 	delayed step // a request in the network; it may arrive any number of times, also after its sender is gone
+
+	hasLost bool    // a disk has lost entries
+	segment segment // after a loss at the witness, only the sender of what it has lost
 
 	// The history is for the invariants. No rule reads it.
 	committed   raftLog
@@ -192,7 +199,7 @@ func (s *state) swap(a, b id) {
 		answers := &s.members[i].answers
 		answers[a], answers[b] = answers[b], answers[a]
 	}
-	for _, i := range []*id{&s.delayed.by, &s.delayed.to} {
+	for _, i := range []*id{&s.delayed.by, &s.delayed.to, &s.segment.sender} {
 		if *i == a || *i == b {
 			*i = a + b - *i
 		}
