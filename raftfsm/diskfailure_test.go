@@ -55,9 +55,9 @@ func TestServesWhileTheDiskFails(t *testing.T) {
 		testtime.Until(t, "the first entry to be applied", func() bool { return f.value("2") == "before" })
 		repair := f.breakTermFile()
 		answered := make(chan *raft.AppendEntriesResponse, 1)
-		next := puts(t, 3, 3, 3, "after")
+		next := append(puts(t, 2, 2, 2, "before"), puts(t, 3, 3, 3, "after")...)
 		// Owner: the test, which waits for answered.
-		go func() { answered <- f.append(3, entryPosition{2, 2}, 3, next...) }()
+		go func() { answered <- f.append(3, entryPosition{1, 1}, 3, next...) }()
 		testtime.Until(t, "the fault to be known", func() bool { return f.DiskErr() != nil })
 		if got := f.value("2"); got != "before" {
 			t.Errorf("a read without the cluster: got %q, want before", got)

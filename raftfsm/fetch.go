@@ -209,5 +209,8 @@ func (n *Node) ServeFetch(ctx context.Context, request []byte) ([]byte, error) {
 		size += fetchedSize(e)
 	}
 	answer.knownLeader = n.role.knownLeader()
+	if !n.history.trusts(answer.knownLeader) { // the caller would read by that leader's index
+		answer.Leader = 0
+	}
 	return json.Marshal(answer)
 }

@@ -155,6 +155,7 @@ func TestLogCutBehindRaft(t *testing.T) {
 		if err := f.logs.DeleteRange(5, 20); err != nil { // as raft does before it stores
 			t.Fatal(err)
 		}
+		f.append(3, entryPosition{3, 2}, 1, puts(t, 2, 4, 4, "never agreed on")...) // for the comparison of histories
 		if resp := f.append(3, entryPosition{4, 2}, 7, puts(t, 3, 5, 7, "new")...); !resp.Success {
 			t.Fatalf("the entries again: %+v, want success", resp)
 		}

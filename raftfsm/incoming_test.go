@@ -83,6 +83,7 @@ func TestImageKeepsLaterEntries(t *testing.T) {
 				t.Fatalf("after an image at index %d the log ends at %d, %v; want %d", at, last, err, end)
 			}
 		}
+		f.append(5, entryPosition{end - 1, 4}, 1, puts(t, 4, end, end, "acknowledged")...) // the histories are compared
 		if resp := f.append(5, entryPosition{end, 4}, end+1, puts(t, 5, end+1, end+1, "new")...); !resp.Success {
 			t.Fatalf("the next entry: %+v, want success", resp)
 		}

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -16,12 +17,10 @@ import (
 	"limpet/raftfsm/internal/transport"
 )
 
-const (
-	// compareAfterSilence is the time without a leader after which a member compares an entry with the next one.
-	compareAfterSilence = 10 * time.Second
-	// maxStepsToCommand bounds the search for an entry with commands.
-	maxStepsToCommand = 8
-)
+// compareAfterSilence is the time without a leader after which another one may have been elected in the same term.
+const compareAfterSilence = 10 * time.Second
+
+var errOutdatedCall = errors.New("raftfsm: this member knows of more commits than the leader's call")
 
 var errReplaced = errors.New("the leader does not have entries that this member has stored or applied: " +
 	"another member has lost data without noticing, for example because it runs on an older copy of its disk")
@@ -30,14 +29,15 @@ var errReplaced = errors.New("the leader does not have entries that this member 
 // member has returned with an older copy of its data.
 //
 // Such a member also uses terms a second time, so that two different entries can have the same index and term. Only
-// their bytes tell them apart. Therefore a member that was away makes the leader send one entry that it has already.
+// their bytes tell them apart. Therefore each leader must send one command that this member has already. DESIGN.md has
+// the argument, and internal/historymodel checks it.
 type historyCheck struct {
 	node    *Node
 	atStart raftlog.Position // the last entry that the database had at the start; zero if unknown
 
-	mustCompare atomic.Bool   // the next append must have an entry that this member has
-	agreedTerm  atomic.Uint64 // term of the newest leader whose call has passed; 0 while mustCompare is set
-	replaced    atomic.Bool
+	// Invariant: up to Index, an entry of the log equals that of the leader of Term if it has the same term.
+	compared atomic.Pointer[raftlog.Position]
+	replaced atomic.Bool
 }
 
 // load must be called before any call is screened.
@@ -53,15 +53,19 @@ func (h *historyCheck) load(man *logdir.Manifest) {
 }
 
 // noteSilence is called when this member may have missed a change of the leader.
-func (h *historyCheck) noteSilence() {
-	h.mustCompare.Store(true)
-	h.agreedTerm.Store(0)
-}
+func (h *historyCheck) noteSilence() { h.compared.Store(new(raftlog.Position)) }
 
 // agreesWith reports whether the leader of term has passed the check. Until then its index says nothing about the
-// database of this member.
+// database of this member. The histories may still part after a call that ends before the committed entry.
 func (h *historyCheck) agreesWith(term uint64) bool {
-	return h.agreedTerm.Load() == term && !h.replaced.Load()
+	committed := h.committed() // first, since both grow
+	compared := h.compared.Load()
+	return compared.Term == term && compared.Index >= committed.Index && !h.replaced.Load()
+}
+
+// trusts reports whether a leader has this member's history, as this member or the source of its fetcher has checked.
+func (h *historyCheck) trusts(l knownLeader) bool {
+	return l.Leader == h.node.cfg.MemberID || h.agreesWith(l.Term) || l == *h.node.role.told.Load()
 }
 
 // committed returns the newest entry that is known to be committed.
@@ -75,70 +79,109 @@ func (h *historyCheck) committed() raftlog.Position {
 	return newest
 }
 
+// askReadIndex returns the confirmed index of the leader, if that is another member with the same history.
+func (h *historyCheck) askReadIndex(ctx context.Context) (uint64, error) {
+	n := h.node
+	to := n.role.route()
+	if to.leader == 0 {
+		return 0, ErrNoLeader
+	}
+
+	committed := h.committed() // before the call, so Raft guarantees an index that is not below it
+	index, err := n.cfg.Peers.ReadIndex(ctx, to.leader)
+	if err != nil || h.trusts(knownLeader{to.leader, to.term}) {
+		return index, err
+	}
+	if index < committed.Index { // the leader's log may end before this member's begins
+		h.noteReplaced(to.term)
+	}
+	return 0, ErrNoLeader
+}
+
 // screen checks a call with entries or an image. It reports whether it has answered. isOwn is set if the call does
 // not come from a board that leads.
 func (h *historyCheck) screen(rpc *raft.RPC, isOwn bool) bool {
-	var req *raft.AppendEntriesRequest
-	switch call := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
-		req = call
-	case *raft.InstallSnapshotRequest:
-		req = &raft.AppendEntriesRequest{Term: call.Term}
-		req.PrevLogEntry, req.PrevLogTerm = call.LastLogIndex, call.LastLogTerm
-	}
-	committed := h.committed() // before the term: a leader of that term or a later one must have it
-	if req != nil && req.Term >= h.node.logs.Term() && h.contradicts(req, committed) {
-		h.noteReplaced()
-	}
-	switch {
-	case h.replaced.Load():
+	if h.replaced.Load() {
 		rpc.Respond(nil, errReplaced)
 		return true
-	case req == nil, isOwn, transport.IsHeartbeat(req), req.Term < h.node.logs.Term():
+	}
+
+	req, _ := rpc.Command.(*raft.AppendEntriesRequest)
+	image, isImage := rpc.Command.(*raft.InstallSnapshotRequest)
+	if isImage {
+		req = &raft.AppendEntriesRequest{Term: image.Term, LeaderCommitIndex: image.LastLogIndex}
+		req.PrevLogEntry, req.PrevLogTerm = image.LastLogIndex, image.LastLogTerm
+	}
+	committed := h.committed() // before the term: a leader of that term or a later one must have it
+	if req == nil || transport.IsHeartbeat(req) || req.Term < h.node.logs.Term() {
 		return false
 	}
-	if h.mustCompare.Load() && req == rpc.Command {
-		last, _ := h.node.logs.LastIndex() // it fails only after Close
-		if req.PrevLogEntry > max(last, h.node.snaps.Index.Load()) {
-			return false // raft refuses it, and the leader goes back
-		}
-		h.mustCompare.Store(false)
-		if index := h.entryToResend(req, last); index > 0 {
-			resp := &raft.AppendEntriesResponse{Term: h.node.logs.Term(), LastLog: index - 1, NoRetryBackoff: true}
-			rpc.Respond(resp, nil)
-			return true
-		}
+
+	contradicts, sharesCommand := h.compare(req, committed)
+	inSnapshot := min(transport.LastIndexOf(req), h.node.snaps.Index.Load(), committed.Index)
+	switch {
+	case contradicts:
+		h.noteReplaced(req.Term)
+		rpc.Respond(nil, errReplaced)
+		return true
+	case isOwn:
+		return false
+	case req.Term == committed.Term && req.LeaderCommitIndex < inSnapshot:
+		// The leader would commit entries by this answer that are not stored here. The call may only be an old one.
+		rpc.Respond(nil, errOutdatedCall)
+		return true
 	}
-	// The histories may still part after a call that ends before the committed entry.
-	if transport.LastIndexOf(req) >= committed.Index && h.agreedTerm.Swap(req.Term) != req.Term {
-		wait.Signal(h.node.reader.leaderSeen)
+
+	// A leader that offers an image has no earlier entry to send.
+	resend := h.advance(req, sharesCommand || isImage)
+	if resend > 0 {
+		resp := &raft.AppendEntriesResponse{Term: h.node.logs.Term(), LastLog: resend - 1, NoRetryBackoff: true}
+		rpc.Respond(resp, nil)
 	}
-	return false
+	return resend > 0
 }
 
-// entryToResend returns the index of an entry with commands that both logs should have; 0 if there is none, or if req
-// has one already.
-func (h *historyCheck) entryToResend(req *raft.AppendEntriesRequest, last uint64) uint64 {
-	for _, e := range req.Entries {
-		if e.Index <= last && e.Type == raft.LogCommand {
-			return 0
+// advance notes that the logs are compared up to the end of req, or else returns the entry that the leader must send
+// first. coversEarlier is set if the entries before req need no comparison.
+func (h *historyCheck) advance(req *raft.AppendEntriesRequest, coversEarlier bool) (resend uint64) {
+	before := h.compared.Load()
+	var upTo uint64
+	if before.Term == req.Term {
+		upTo = before.Index
+	}
+	if !coversEarlier {
+		if resend = h.entryToResend(upTo, req.PrevLogEntry); resend > 0 {
+			return resend
 		}
 	}
-	var e raft.Log
-	for index := req.PrevLogEntry; index > 0 && req.PrevLogEntry-index < maxStepsToCommand; index-- {
-		if h.node.logs.GetLog(index, &e) != nil || e.Term != req.PrevLogTerm {
-			break // if the terms differ, raft refuses the call, and the leader sends this entry anyway
-		}
-		if e.Type == raft.LogCommand {
-			return index
-		}
+
+	agreed := h.agreesWith(req.Term)
+	h.compared.CompareAndSwap(before, &raftlog.Position{Index: max(upTo, transport.LastIndexOf(req)), Term: req.Term})
+	if !agreed && h.agreesWith(req.Term) {
+		wait.Signal(h.node.reader.leaderSeen)
 	}
 	return 0
 }
 
-// contradicts reports whether the leader's log lacks the committed entry, or has an entry that differs from this
-// member's only in its bytes.
-func (h *historyCheck) contradicts(req *raft.AppendEntriesRequest, committed raftlog.Position) bool {
+// entryToResend returns the index of the log's newest command in (after, upTo], or else of its first entry there; 0 if
+// it has none. Entry 1 has founded the cluster, so all histories share it.
+func (h *historyCheck) entryToResend(after, upTo uint64) (index uint64) {
+	last, _ := h.node.logs.LastIndex() // it fails only after Close
+	var e raft.Log
+	for i := min(upTo, last); i > max(after, 1) && h.node.logs.GetLog(i, &e) == nil; i-- {
+		index = i
+		if e.Type == raft.LogCommand {
+			break
+		}
+	}
+	return index
+}
+
+// compare reports whether the leader's log lacks a committed entry, or has an entry that differs from this member's
+// in spite of the same term. If not, it reports whether req has a command that this member has, too.
+func (h *historyCheck) compare(
+	req *raft.AppendEntriesRequest, committed raftlog.Position,
+) (contradicts, sharesCommand bool) {
 	// Terms never decrease along a log. Term 0 stands for no entry.
 	excludes := func(index, term uint64) bool {
 		isNewer := index <= committed.Index && term > committed.Term
@@ -146,29 +189,35 @@ func (h *historyCheck) contradicts(req *raft.AppendEntriesRequest, committed raf
 		return term != 0 && (isNewer || isOlder)
 	}
 	if excludes(req.PrevLogEntry, req.PrevLogTerm) {
-		return true
+		return true, false
 	}
+
 	last, _ := h.node.logs.LastIndex() // it fails only after Close
+	var own raft.Log
 	for _, e := range req.Entries {
-		if excludes(e.Index, e.Term) {
-			return true
-		}
-		if e.Index > last || e.Type != raft.LogCommand {
-			continue
-		}
-		var own raft.Log
-		if h.node.logs.GetLog(e.Index, &own) == nil && own.Term == e.Term && !bytes.Equal(own.Data, e.Data) {
-			return entry.VerifySum(e.Data) == nil // else the entry was damaged at a leader that does not check it
+		switch {
+		case excludes(e.Index, e.Term):
+			return true, false
+		case e.Index > last, h.node.logs.GetLog(e.Index, &own) != nil:
+		case own.Term != e.Term && e.Index > committed.Index: // raft replaces it
+		case own.Term != e.Term, own.Type != e.Type:
+			return true, false
+		case e.Type != raft.LogCommand: // each founder encodes the first configuration itself
+		case bytes.Equal(own.Data, e.Data), entry.VerifySum(e.Data) != nil: // an older leader may send damaged bytes
+			sharesCommand = true
+		default:
+			return true, false
 		}
 	}
-	return false
+	return false, sharesCommand
 }
 
 // noteReplaced stops the member, and makes its next start begin with no data. It does not count as damage, since
-// this member's disk has done nothing wrong.
-func (h *historyCheck) noteReplaced() {
+// this member's disk has done nothing wrong. The stored term will restrict the member's vote. So noteReplaced does
+// nothing until a heartbeat has brought the term of the leader.
+func (h *historyCheck) noteReplaced(leaderTerm uint64) {
 	n := h.node
-	if h.replaced.Swap(true) {
+	if n.logs.Term() < leaderTerm || h.replaced.Swap(true) {
 		return
 	}
 	n.log.Error("this member's data differs from the cluster's; it is set aside, and the member gets the leader's data",

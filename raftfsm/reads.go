@@ -128,16 +128,7 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
-		leader := n.role.route().leader
-		if leader == 0 || n.cfg.Peers == nil {
-			err = ErrNoLeader
-		} else {
-			index, err = n.cfg.Peers.ReadIndex(ctx, leader)
-		}
-		hasOurHistory := n.history.agreesWith(n.raft.CurrentTerm()) || leader == n.role.told.Load().Leader
-		if err == nil && !hasOurHistory {
-			err = ErrNoLeader
-		}
+		index, err = n.history.askReadIndex(ctx)
 	}
 	if err == nil {
 		err = n.cfg.Store.WaitApplied(n.ctx, index)

@@ -34,7 +34,8 @@ func setOtherHistoryAside(dir, path string, member uint64) error {
 	if err != nil || s.VoteLost { // Open reports that
 		return err
 	}
-	if err := s.Repair(1, 0, lostPosition(s, s.Configuration(), member, math.MaxUint64)); err != nil {
+	// The member has acknowledged no command of the leader of its term, so any entry of that term is enough.
+	if err := s.Repair(1, 0, lostPosition(s, s.Configuration(), member, 1)); err != nil {
 		return err
 	}
 	if err := moveDatabase(path, path+OtherHistorySuffix); err != nil {
