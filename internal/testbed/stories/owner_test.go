@@ -1,6 +1,7 @@
 package stories
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -149,7 +150,7 @@ func (s *ownerStory) err() {
 	b := s.site[s.random.IntN(len(s.site))]
 	mistakes := []func(*board){
 		s.switchOff, s.switchOn, s.switchOn, s.empty, s.empty, s.restore, s.restore, s.recover, s.forceNewCluster,
-		s.putInOldCard, s.putInNewCard, s.cloneToSpare, s.remove, s.toggleCable,
+		s.putInOldCard, s.putInNewCard, s.cloneToSpare, s.remove, s.toggleCable, s.putBackAllBut,
 		func(*board) { s.cutPower() },
 		func(*board) { s.cutPower() },
 		func(b *board) {
@@ -272,6 +273,19 @@ func (s *ownerStory) putInOldCard(b *board) {
 			s.excuse = "a card from before the site grew has found no other board"
 		}
 	})
+}
+
+// putBackAllBut gives the other boards their newest old cards, and lets them take writes while b is off.
+func (s *ownerStory) putBackAllBut(b *board) {
+	s.switchOffAll()
+	for _, other := range s.site {
+		if other != b {
+			cards := s.cards[other]
+			s.change(other, "put in an old card", func(card string) { s.putIn(card, cards[len(cards)-1]) })
+		}
+	}
+	s.observe(upTo(s.random, 20*time.Second))
+	s.switchOn(b)
 }
 
 func (s *ownerStory) cloneToSpare(b *board) {
@@ -445,4 +459,41 @@ func (s *ownerStory) serving() []*board {
 // awaitServing waits until exactly these boards take writes.
 func (s *ownerStory) awaitServing(boards ...*board) {
 	s.await(returnLimit, "the right boards to take writes", func() bool { return slices.Equal(s.serving(), boards) })
+	s.wantEqualData(boards)
+}
+
+// wantEqualData reads all keys at each of the boards, which serve, and compares them and the hashes of their histories.
+// Members that see each other's new writes may still differ in older ones.
+func (s *ownerStory) wantEqualData(boards []*board) {
+	var rev int64
+	var want string
+	for _, b := range boards {
+		var got string
+		s.await(returnLimit, "the data of "+b.name, func() bool {
+			got, rev = s.dataAt(b, rev)
+			return got != ""
+		})
+
+		want = cmp.Or(want, got)
+		if got != want {
+			s.violation("at revision %d, %s has %s, and %s has %s", rev, b.name, got, boards[0].name, want)
+		}
+	}
+}
+
+// dataAt describes what a board has at rev, or at its newest revision if rev is 0. data is empty if it does not answer.
+func (s *ownerStory) dataAt(b *board, rev int64) (data string, at int64) {
+	ctx, cancel := s.newCall()
+	defer cancel()
+	all, err := pb.NewKVClient(b.conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: rev})
+	if err != nil {
+		return "", rev
+	}
+
+	rev = cmp.Or(rev, all.Header.Revision)
+	hash, err := pb.NewMaintenanceClient(b.conn).HashKV(ctx, &pb.HashKVRequest{Revision: rev})
+	if err != nil {
+		return "", rev
+	}
+	return fmt.Sprint(all.Kvs, " with the hash ", hash.Hash), rev
 }

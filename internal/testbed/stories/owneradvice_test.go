@@ -109,6 +109,7 @@ func (s *ownerStory) followAdvice() {
 	for range 4 * len(s.boards) {
 		groups := s.histories()
 		if len(groups) == 1 && len(groups[0]) == len(s.site) {
+			s.wantEqualData(s.site)
 			return
 		}
 		s.followOneAdvice(len(groups) > 0)

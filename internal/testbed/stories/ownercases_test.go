@@ -2,13 +2,16 @@ package stories
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/finding"
 	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
@@ -127,5 +130,39 @@ func TestFirstOfFiveIsEmptied(t *testing.T) {
 			resp, _ := pb.NewKVClient(s.site[0].conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})
 			return resp.GetHeader().GetClusterId() == s.firstCluster
 		})
+	})
+}
+
+// TestTwoOldCardsLeaveOneHistory has a third board with more elections and writes than the old cards know of.
+func TestTwoOldCardsLeaveOneHistory(t *testing.T) {
+	for _, powerCuts := range []int{0, 1, 4} {
+		t.Run(fmt.Sprint(powerCuts, " power cuts"), func(t *testing.T) {
+			tellCase(t, founded, func(s *ownerStory) {
+				s.awaitServing(s.site...)
+				for range powerCuts {
+					s.cutPower()
+					s.observe(20 * time.Second)
+				}
+
+				s.putBackAllBut(s.site[2])
+				s.awaitServing(s.site...)
+				reports := func(b *board) bool { return s.findingOf(b, finding.LostWrites) != nil }
+				s.await(returnLimit, "the finding", func() bool { return slices.ContainsFunc(s.site, reports) })
+			})
+		})
+	}
+}
+
+// TestEmptiedMembersElectTheThird has a power cut just after two members have met another history at their leader.
+func TestEmptiedMembersElectTheThird(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.awaitServing(s.site...)
+		s.switchOffAll()
+		for _, b := range s.site[:2] {
+			membertest.Must(s.t, os.WriteFile(filepath.Join(b.member.DataDir, "raft", "replaced"), nil, 0o600))
+		}
+
+		s.cutPower()
+		s.awaitServing(s.site...)
 	})
 }
