@@ -87,7 +87,9 @@ test-32: # the unit tests with 32 bits, on amd64
 	GOARCH=386 $(GO) test -timeout 30m ./...
 
 stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
-	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20)
+	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20) \
+		-covermode=count -coverpkg=./raftfsm,./raftfsm/internal/transport -coverprofile=stories.out
+	$(if $(SEEDS),,$(GO) test -v -run TestAdditionsAreReached ./internal/testbed/stories -reached='$(CURDIR)/stories.out')
 	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
 	$(GO) test -run 'NoWorseThanARestore|FollowsTheLastOrder' ./server -salvage-one-in=1 -backup-seeds=$(or $(OWNER_SEEDS),20)
 
@@ -95,9 +97,9 @@ test: test-race test-tools ## unit tests with the race detector, the long ones t
 
 # These packages are built without the detector, which makes them several times as slow and can find nothing in them.
 # The memory of SQLite's translated C code is outside Go's heap; its driver and its libc are checked. The arithmetic of
-# ciphers and the model of the witness change no memory that goroutines share.
+# ciphers and the models of raftfsm change no memory that goroutines share.
 NO_RACE := modernc.org/sqlite/lib golang.org/x/crypto/blowfish crypto/ecdh crypto/internal/fips140/edwards25519/... \
-	crypto/internal/fips140/mlkem limpet/raftfsm/witnessmodel
+	crypto/internal/fips140/mlkem limpet/raftfsm/witnessmodel limpet/raftfsm/internal/historymodel
 RACE    := -race $(foreach p,$(NO_RACE),'-gcflags=$(p)=-race=false -dwarf=false')
 
 # With the threshold, the detector clears its records of a large allocation in place; mapping them anew costs a fault

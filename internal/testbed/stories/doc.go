@@ -27,6 +27,8 @@
 //	make sim SEED=17 RUNS=200 # one seed, again and again
 //	make sim-broken           # each build that is broken on purpose must fail a story
 //
+// make stories also counts how often all tests reach each addition to Raft, and fails for a 0 (additions_test.go).
+//
 // # Slow cards
 //
 // In these stories, each sync of each board takes 5 to 500 ms, cards pause, and starts lose the processor. The boards
@@ -46,7 +48,7 @@
 //
 //   - an emptied board begins a cluster;
 //
-//   - the commands that the findings name do not lead to one cluster.
+//   - the commands that the findings name do not lead to one cluster, whose members have equal keys and hashes.
 //
 //     make sim-owner SEEDS=500
 //
