@@ -150,7 +150,7 @@ func (s *ownerStory) err() {
 	b := s.site[s.random.IntN(len(s.site))]
 	mistakes := []func(*board){
 		s.switchOff, s.switchOn, s.switchOn, s.empty, s.empty, s.restore, s.restore, s.recover, s.forceNewCluster,
-		s.putInOldCard, s.putInNewCard, s.cloneToSpare, s.remove, s.toggleCable, s.putBackAllBut,
+		s.putInOldCard, s.putInNewCard, s.cloneToSpare, s.remove, s.toggleCable,
 		func(*board) { s.cutPower() },
 		func(*board) { s.cutPower() },
 		func(b *board) {
@@ -275,7 +275,8 @@ func (s *ownerStory) putInOldCard(b *board) {
 	})
 }
 
-// putBackAllBut gives the other boards their newest old cards, and lets them take writes while b is off.
+// putBackAllBut gives the other boards their newest old cards, and lets them take writes while b is off. It is not
+// among the random mistakes: if b has joined anew since the copies, no advice brings it back.
 func (s *ownerStory) putBackAllBut(b *board) {
 	s.switchOffAll()
 	for _, other := range s.site {
