@@ -107,7 +107,7 @@ var allowedImports = []importRule{
 	{"cli/internal/recoverykey", []string{"cli/printer", "internal/encryption", "textfile"}},
 	{"cli/tcpproxy", []string{"internal/wait"}},
 	{"cli/internal/k3s", []string{
-		"internal/member/settings", "kubeobject",
+		"internal/member/settings",
 		"sqlstore", "archive", "cli/printer",
 		"server", "server/clientport", "server/datadir", "internal/member/kubeservers", "trust", "certs", "safefile",
 		"internal/wait",
@@ -267,7 +267,7 @@ var allowedImports = []importRule{
 	{"internal/testbed/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},
 	{"watch", []string{"sqlstore", "internal/wait", "internal/invariants"}},
-	{"internal/member/kubeservers", []string{"sqlstore", "internal/plural"}},
+	{"internal/member/kubeservers", []string{"sqlstore", "kubeobject", "internal/plural"}},
 	{"wear", []string{"internal/disks", "sqlstore", "internal/kubelease"}},
 	{"txn", []string{"auth", "sqlstore", "v2tree"}},
 	{"login", []string{"auth", "textfile"}},

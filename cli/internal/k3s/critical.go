@@ -54,7 +54,7 @@ func (s Server) critical(name string) string {
 func (data Data) difference(valueOf func(Server) string) string {
 	names := map[string][]string{}
 	for _, s := range data.Servers {
-		if value := valueOf(s); value != "" && !s.isUnreachable && len(s.flags) > 0 {
+		if value := valueOf(s); value != "" && !s.IsUnreachable && len(s.flags) > 0 {
 			names[value] = append(names[value], s.Name)
 		}
 	}
@@ -84,7 +84,7 @@ func (data Data) findings() (list finding.List) {
 		if s.critical("secrets-encryption") != "true" {
 			return ""
 		}
-		return fmt.Sprintf("%.8s", s.keyState[strings.LastIndex(s.keyState, "-")+1:])
+		return fmt.Sprintf("%.8s", s.KeyState[strings.LastIndex(s.KeyState, "-")+1:])
 	})
 	if keys != "" {
 		kind := finding.K3sServersDiffer.Advise("After a rotation, restart k3s on each server. " +

@@ -23,7 +23,7 @@ func TestCriticalFlags(t *testing.T) {
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%q and %q: got %q, want %q", c.a, c.b, got, c.want)
 		}
-		data.Servers[1].isUnreachable = true
+		data.Servers[1].IsUnreachable = true
 		if got := data.findings(); len(got) > 0 {
 			t.Errorf("%q and %q: got %v for a server that is gone", c.a, c.b, got)
 		}
@@ -33,7 +33,7 @@ func TestCriticalFlags(t *testing.T) {
 func TestKeysOfServers(t *testing.T) {
 	for other, want := range map[string]int{"reencrypt_finished-aaaa": 0, "": 0, "start-bbbb": 1} {
 		a, b := serverWith("a", "--secrets-encryption"), serverWith("b", "--secrets-encryption")
-		a.keyState, b.keyState = "start-aaaa", other
+		a.KeyState, b.KeyState = "start-aaaa", other
 		if got := (Data{Servers: []Server{a, b}}).findings(); len(got) != want {
 			t.Errorf("%q: got %v, want %d findings", other, got, want)
 		}

@@ -1,20 +1,16 @@
 package k3s
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"limpet/internal/member/kubeservers"
-	"limpet/kubeobject"
 )
 
 // SystemNamespace follows Datastore.Prefix in the key of the namespace kube-system.
@@ -33,14 +29,10 @@ type Data struct {
 	HasEtcdFinalizer bool
 }
 
-// Server has what a k3s server writes into its Node at each start (k3s, pkg/nodeconfig). Its flags include those from
-// configuration files. Secrets are replaced by maskedValue.
+// Server is the Node of a k3s server, with its parsed flags. Secrets are replaced by maskedValue.
 type Server struct {
-	Name, Version string
-	flags         []setting
-	env           map[string]string
-	keyState      string // a hash of its keys for Secrets; empty if it has never had any
-	isUnreachable bool
+	kubeservers.Node
+	flags []setting
 }
 
 const maskedValue = "********"
@@ -74,10 +66,10 @@ func (d Datastore) ReadData(ctx context.Context, list Lister) (data Data, err er
 	nodes := read(prefix+"minions/", false)
 	slices.SortFunc(nodes, func(a, b *mvccpb.KeyValue) int { return cmp.Compare(b.ModRevision, a.ModRevision) })
 	for _, kv := range nodes {
-		data.HasEtcdFinalizer = data.HasEtcdFinalizer || hasEtcdFinalizer(kv.Value)
-		if s, ok := parseServer(kv.Value); ok {
-			s.Name = path.Base(string(kv.Key))
-			data.Servers = append(data.Servers, s)
+		n := kubeservers.ParseNode(string(kv.Key), kv.Value)
+		data.HasEtcdFinalizer = data.HasEtcdFinalizer || slices.Contains(n.Finalizers, EtcdFinalizer)
+		if n.IsServer {
+			data.Servers = append(data.Servers, Server{n, parseFlags(n.Args, "")})
 		}
 	}
 	return data, err
@@ -85,34 +77,6 @@ func (d Datastore) ReadData(ctx context.Context, list Lister) (data Data, err er
 
 // EtcdFinalizer is on all Nodes of a cluster with embedded etcd, also on agents (k3s, pkg/etcd/member_controller.go).
 const EtcdFinalizer = "wrangler.cattle.io/managed-etcd-controller"
-
-func hasEtcdFinalizer(node []byte) bool {
-	const finalizersField = "\x72" // of ObjectMeta in protobuf; managedFields may have the name, too
-	return bytes.Contains(node, protowire.AppendString([]byte(finalizersField), EtcdFinalizer))
-}
-
-// parseServer goes by a label that Kubernetes does not let an agent give to itself.
-func parseServer(value []byte) (s Server, ok bool) {
-	var node struct {
-		Metadata struct{ Labels, Annotations map[string]string }
-		Status   struct {
-			NodeInfo struct{ KubeletVersion string }
-		}
-	}
-	var args []string
-	text, _, _ := kubeobject.JSON(value) // after any of these errors, the result lacks that part
-	_ = json.Unmarshal(text, &node)
-	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-args"]), &args)
-	_ = json.Unmarshal([]byte(node.Metadata.Annotations["k3s.io/node-env"]), &s.env)
-	s.Version, s.flags = node.Status.NodeInfo.KubeletVersion, parseFlags(args[slices.Index(args, "server")+1:], "")
-	s.keyState = node.Metadata.Annotations["k3s.io/encryption-config-hash"]
-	s.isUnreachable = bytes.Contains(value, []byte("node.kubernetes.io/unreachable"))
-	_, ok = node.Metadata.Labels["node-role.kubernetes.io/control-plane"]
-	return s, ok
-}
-
-// IsSingle reports whether the server has started without leader elections.
-func (s Server) IsSingle() bool { return slices.ContainsFunc(s.flags, setting.turnsElectionOff) }
 
 // NodeName returns the name of this machine's Node.
 func (d Datastore) NodeName() string {

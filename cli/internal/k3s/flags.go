@@ -42,9 +42,6 @@ func firstFlag(args []string) (s setting, words int) {
 		return setting{name: name, value: value}, 1
 	case len(args) == 1, !isWord(1) && !mayHaveDash:
 		return setting{name: name, value: "true"}, 1
-	case !isWord(1) && !strings.Contains(args[1], "=") && isWord(2) && args[2] != strayWord:
-		// In a Node's list of arguments, k3s splits --kubelet-arg --a=b into three words.
-		return setting{name: name, value: args[1] + "=" + args[2]}, 3
 	}
 	return setting{name: name, value: args[1]}, 2
 }

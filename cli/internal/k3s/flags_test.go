@@ -3,10 +3,14 @@ package k3s
 import (
 	"strings"
 	"testing"
+
+	"limpet/internal/member/kubeservers"
 )
 
 func serverWith(name, args string) Server {
-	return Server{Name: name, Version: "v1.35.1+k3s1", flags: parseFlags(strings.Fields(args), "")}
+	n := kubeservers.ParseNode(name, []byte(node("", "server "+args, "")))
+	n.Version = "v1.35.1+k3s1"
+	return Server{n, parseFlags(n.Args, "")}
 }
 
 func argumentsFor(d Datastore, data Data) (args, notes string) {
@@ -60,7 +64,8 @@ func TestRestoredServiceFollowsTheCluster(t *testing.T) {
 	d := machine(t, nil)
 	d.service.file = "k3s.service"
 	servers := []Server{
-		{Name: d.NodeName(), Version: "v1.35.1+k3s1"}, {Name: "other", Version: "v1.36.1+k3s1", keyState: "start"},
+		serverWith(d.NodeName(), ""),
+		{Node: kubeservers.Node{Name: "other", Version: "v1.36.1+k3s1", KeyState: "start"}},
 	}
 	line, notes := d.InstallLine(Data{Servers: servers, Alive: []string{"192.0.2.1"}}, Install{})
 	if !strings.Contains(line, "v1.36.1") || !strings.Contains(strings.Join(notes, " "), d.SecretsKeyFile()) {

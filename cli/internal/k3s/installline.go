@@ -99,7 +99,7 @@ func (d Datastore) InstallLine(data Data, i Install) (line string, notes []strin
 	default:
 		l.addSettingsOf(model)
 	}
-	needsKey := model.keyState != "" && i.AgentOf == "" && !exists(d.SecretsKeyFile())
+	needsKey := model.KeyState != "" && i.AgentOf == "" && !exists(d.SecretsKeyFile())
 	if needsKey && !data.Bootstrap.HasSecretsKey([]byte(i.Token)) {
 		l.note("First copy %s from a server. The datastore may lack that key for the Secrets.", d.SecretsKeyFile())
 	}
@@ -113,7 +113,7 @@ func (d Datastore) modelServer(data Data) (model Server) {
 			model = s
 		}
 	}
-	i := slices.IndexFunc(data.Servers, func(s Server) bool { return s.Name != d.NodeName() && !s.isUnreachable })
+	i := slices.IndexFunc(data.Servers, func(s Server) bool { return s.Name != d.NodeName() && !s.IsUnreachable })
 	if i < 0 || len(data.Alive) == 0 {
 		return model
 	}
@@ -180,9 +180,9 @@ func (l *installLine) addOwnWords() {
 
 func (l *installLine) addSettingsOf(from Server) {
 	var taken []setting
-	for _, name := range slices.Sorted(maps.Keys(from.env)) {
+	for _, name := range slices.Sorted(maps.Keys(from.Env)) {
 		flag := strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, "K3S_"), "_", "-"))
-		s := setting{name: flag, value: from.env[name]}
+		s := setting{name: flag, value: from.Env[name]}
 		if k3sVariable().MatchString(name) && flag != "data-dir" && l.inherits(from, s) { // k3s sets that one itself
 			l.addVariable(s)
 			taken = append(taken, setting{name: name, value: s.value})

@@ -27,7 +27,8 @@ func TestInstallLine(t *testing.T) {
 	const role = "node-role.kubernetes.io/control-plane"
 	store := map[string]string{
 		keyOf([]byte("pw")): "sealed", "/own/" + SystemNamespace: "",
-		"/own/minions/agent": node("a", "server --node-label "+role, "{}"),
+		"/own/minions/agent":  node("a", "server --node-label "+role, "{}"),
+		"/own/minions/former": node(role, "agent --node-name server", "{}"),
 		"/own/minions/board1": node(role, "server --datastore-endpoint ******** --secrets-encryption true "+
 			"--kube-scheduler-arg leader-elect=false --node-ip 192.0.2.1 --node-name board1 --cluster-init "+
 			"-t ******** --kubelet-arg --a $(b) --agent-token ********",

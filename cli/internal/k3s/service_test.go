@@ -76,7 +76,6 @@ func FuzzCommandLine(f *testing.F) {
 	f.Add(`-d "a\"b" 'c' \# --kubelet-arg --a b`)
 	f.Fuzz(func(t *testing.T, text string) {
 		parseFlags(splitWords(text), "")
-		parseServer([]byte(text))
 		got := splitWords("'" + strings.ReplaceAll(text, "'", `'\''`) + "'")
 		if !strings.Contains(text, "\n") && !slices.Equal(got, []string{text}) {
 			t.Errorf("got %q, want %q", got, text)

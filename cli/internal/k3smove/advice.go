@@ -80,7 +80,7 @@ func (b *board) prepareInstall(ctx context.Context) (lines []string, err error) 
 			lines = append(lines, "k3s knows this name with another password. If this machine replaces that node, "+
 				"first run on another server:",
 				indented("sudo k3s kubectl -n kube-system delete secret "+shell.Word(s.Name+passwordSuffix)))
-		case !isOwn && s.IsSingle() && !b.isAlone():
+		case !isOwn && s.SkipsElection && !b.isAlone():
 			name := printer.Printable(s.Name)
 			lines = append(lines, "First turn on leader elections on "+name+": sudo limpet k3s setup")
 		}

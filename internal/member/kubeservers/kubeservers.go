@@ -67,8 +67,8 @@ func (t *Tracker) Warnings(v sqlstore.View) []string {
 	}
 	var names []string
 	for _, n := range t.nodes.read(v, root) {
-		if n.skipsElection {
-			names = append(names, n.name)
+		if n.SkipsElection && !n.IsUnreachable {
+			names = append(names, n.Name)
 		}
 	}
 	where := strings.Join(names, ", ")

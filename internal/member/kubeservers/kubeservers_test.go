@@ -2,13 +2,13 @@ package kubeservers_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"limpet/api/ops"
 	"limpet/cluster"
@@ -16,17 +16,21 @@ import (
 	"limpet/internal/testbed/sim"
 )
 
-// node returns the part of a Node that has k3s's arguments.
+// node returns a Node with the arguments of a k3s server, but without a role.
 func node(args ...string) string {
 	text, _ := json.Marshal(append([]string{"server"}, args...))
-	return string(protowire.AppendBytes([]byte("k3s.io/node-args\x12"), text))
+	return fmt.Sprintf(`{"apiVersion":"v1","kind":"Node","metadata":{"annotations":{"k3s.io/node-args":%q}}}`, text)
 }
+
+// with adds a field to a Node.
+func with(node, field string) string { return "{" + field + "," + node[1:] }
 
 // TestWarnings writes keys as Kubernetes does, and asks each of three members.
 func TestWarnings(t *testing.T) {
 	single, err := os.ReadFile("testdata/node.pb") // stored by kube-apiserver 1.34
 	membertest.Must(t, err)
 	const scheduler = "--kube-scheduler-arg"
+	const unreachable = `"spec":{"taints":[{"key":"node.kubernetes.io/unreachable"}]}`
 	steps := map[string][2]string{
 		"a":           {"/registry/masterleases/10.0.0.1"},
 		"b":           {"/registry/masterleases/10.0.0.2"},
@@ -36,10 +40,10 @@ func TestWarnings(t *testing.T) {
 		"lease":       {"/registry/leases/kube-system/kube-scheduler"},
 		"manager":     {"/registry/leases/kube-system/kube-controller-manager"},
 		"single":      {"/registry/minions/board1", string(single)},
-		"gone":        {"/registry/minions/board1", string(single) + "node.kubernetes.io/unreachable"},
+		"gone":        {"/registry/minions/board1", with(node(scheduler, "leader-elect=false"), unreachable)},
 		"back":        {"/registry/minions/board1", node(scheduler, "v=2")},
 		"overridden":  {"/registry/minions/board1", node(scheduler, "leader-elect=false", scheduler, "leader-elect")},
-		"oldname":     {"/registry/minions/board1", node("--kube-controller-arg", "--leader-elect=0")},
+		"oldname":     {"/registry/minions/board1", node("--kube-controller-arg", "--leader-elect", "0")},
 	}
 	minute := strings.Repeat(" a b", 7)
 	for _, c := range []struct{ name, story, want string }{

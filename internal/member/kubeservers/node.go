@@ -1,90 +1,111 @@
 package kubeservers
 
 import (
-	"bytes"
-	"cmp"
 	"encoding/json"
 	"path"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
-	"limpet/sqlstore"
+	"limpet/kubeobject"
 )
 
-// node has what this package needs of a Kubernetes Node.
-type node struct {
-	name      string
-	id        sqlstore.ID // of the row that was parsed
-	firstSeen time.Time   // by this process
+// Node has what limpet needs of a Kubernetes Node. k3s writes most of it at each start (pkg/agent and pkg/nodeconfig).
+type Node struct {
+	Name, Version string
+	// Args follow the command of k3s, and include the flags from its files. Secrets in Args and Env are masked.
+	Args       []string
+	Env        map[string]string
+	KeyState   string // a hash of its keys for Secrets; empty if it has never had any
+	Finalizers []string
 
-	writesKey     bool     // it is a k3s server, and its API server has a Key while it runs
-	addresses     []string // those that its API server may advertise
-	skipsElection bool     // it has started with an election turned off, and Kubernetes has not marked it as gone
+	IsServer      bool // it runs an API server while it is on
+	IsUnreachable bool // Kubernetes has marked it as gone
+	SkipsElection bool // it has started with a leader election turned off
+
+	writesKey bool     // its API server has a Key while it runs
+	addresses []string // those that its API server may advertise
 }
 
-// nodeCache avoids reading the Nodes that have not changed. An idle kubelet writes its Node every five minutes.
-type nodeCache struct {
-	byKey atomic.Value // a map[string]node, which never changes once it is stored
+// storedNode has the fields of the API object that ParseNode reads.
+type storedNode struct {
+	Metadata struct {
+		Labels, Annotations map[string]string
+		Finalizers          []string
+	}
+	Spec   struct{ Taints []taint }
+	Status struct {
+		Addresses []struct{ Address string }
+		NodeInfo  struct{ KubeletVersion string }
+	}
 }
 
-// read returns the Nodes in the order of their names. If one cannot be read, it returns its last known state.
-func (c *nodeCache) read(v sqlstore.View, root string) (nodes []node) {
-	found, _ := v.Range(root+"minions/", root+"minions0", sqlstore.RangeOptions{KeysOnly: true})
-	before, _ := c.byKey.Load().(map[string]node)
-	after := make(map[string]node, len(found.Rows))
-	for _, meta := range found.Rows {
-		n := before[meta.Key]
-		if n.id != meta.ID {
-			if row, _ := v.Get(meta.Key); row != nil {
-				n = parseNode(row, cmp.Or(n.firstSeen, time.Now()))
-			}
+type taint struct{ Key string }
+
+// ParseNode reads a stored Node. The result lacks the parts that cannot be read.
+func ParseNode(key string, value []byte) Node {
+	var stored storedNode
+	text, _, _ := kubeobject.View{}.JSON(value)
+	_ = json.Unmarshal(text, &stored)
+
+	annotations := stored.Metadata.Annotations
+	command, args := splitArgs(annotations["k3s.io/node-args"])
+	// Kubernetes does not let an agent give this label to itself. But a server that has become an agent keeps it.
+	_, hasRole := stored.Metadata.Labels["node-role.kubernetes.io/control-plane"]
+	n := Node{
+		Name: path.Base(key), Version: stored.Status.NodeInfo.KubeletVersion, Args: args,
+		KeyState: annotations["k3s.io/encryption-config-hash"], Finalizers: stored.Metadata.Finalizers,
+		IsServer:      hasRole && command != "agent",
+		IsUnreachable: slices.Contains(stored.Spec.Taints, taint{"node.kubernetes.io/unreachable"}),
+	}
+	_ = json.Unmarshal([]byte(annotations["k3s.io/node-env"]), &n.Env)
+
+	// With --disable-cloud-controller, k3s removes these two annotations.
+	n.addresses = strings.Split(annotations["k3s.io/internal-ip"]+","+annotations["k3s.io/external-ip"], ",")
+	for _, a := range stored.Status.Addresses {
+		n.addresses = append(n.addresses, a.Address)
+	}
+	n.applyArgs()
+	return n
+}
+
+// splitArgs returns the command in the annotation node-args, and the words after it.
+func splitArgs(annotation string) (command string, args []string) {
+	_ = json.Unmarshal([]byte(annotation), &args) // other distributions have no such annotation
+	if i := slices.IndexFunc(args, func(arg string) bool { return arg == "server" || arg == "agent" }); i >= 0 {
+		command, args = args[i], args[i+1:]
+	}
+
+	// k3s splits --kubelet-arg --a=b into three words. Its installer may repeat the command among the flags.
+	for i := 1; i+1 < len(args); i++ {
+		isInner := strings.HasSuffix(args[i-1], "-arg") && strings.HasPrefix(args[i], "--")
+		hasValue := !strings.HasPrefix(args[i+1], "-") && args[i+1] != command
+		if isInner && hasValue && !strings.Contains(args[i], "=") {
+			args = slices.Replace(args, i, i+2, args[i]+"="+args[i+1])
 		}
-		after[meta.Key] = n
-		nodes = append(nodes, n)
 	}
-	c.byKey.Store(after)
-	return nodes
+	return command, args
 }
 
-// parseNode reads the annotations that k3s sets at each start. They have its addresses, and its arguments, also those
-// from its files (k3s, pkg/agent/run.go and pkg/nodeconfig).
-func parseNode(row *sqlstore.Row, firstSeen time.Time) node {
-	entry := func(name string) string { // in protobuf, 0x12 and the value follow the name of an annotation or label
-		_, rest, _ := bytes.Cut(row.Value, []byte(name+"\x12"))
-		value, _ := protowire.ConsumeString(rest)
-		return value
-	}
-	var args []string
-	_ = json.Unmarshal([]byte(entry("k3s.io/node-args")), &args) // other distributions have no such annotation
+// applyArgs sets the fields that depend on the flags of k3s.
+func (n *Node) applyArgs() {
 	lists := map[string][]string{}
-	for i := 1; i < len(args); i++ {
-		flag := strings.Replace(args[i-1], "-manager", "", 1) // two lists have an older name without it
-		lists[flag] = append(lists[flag], args[i])
+	for i := 1; i < len(n.Args); i++ {
+		flag := strings.Replace(n.Args[i-1], "-manager", "", 1) // two lists have an older name without it
+		lists[flag] = append(lists[flag], n.Args[i])
 	}
 	apiServer := map[string]string{"endpoint-reconciler-type": "lease"}
 	for _, arg := range lists["--kube-apiserver-arg"] {
 		name, value, _ := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
 		apiServer[name] = value
 	}
-	// A server without an API server lacks the label. One that has become an agent keeps it.
-	isServer := entry("node-role.kubernetes.io/control-plane") == "true" && slices.Contains(args, "server")
-	isGone := bytes.Contains(row.Value, []byte("node.kubernetes.io/unreachable"))
-	own := entry("k3s.io/internal-ip") + "," + entry("k3s.io/external-ip") + "," + apiServer["advertise-address"]
-	return node{
-		name: path.Base(row.Key), id: row.ID, firstSeen: firstSeen,
-		writesKey:     isServer && apiServer["endpoint-reconciler-type"] == "lease",
-		addresses:     append(strings.Split(own, ","), lists["--advertise-address"]...),
-		skipsElection: turnsElectionOff(lists) && !isGone,
-	}
-}
 
-func turnsElectionOff(lists map[string][]string) bool {
-	return slices.ContainsFunc([]string{"controller", "scheduler", "cloud-controller"}, func(name string) bool {
+	n.writesKey = n.IsServer && apiServer["endpoint-reconciler-type"] == "lease"
+	n.addresses = append(n.addresses, apiServer["advertise-address"])
+	for _, list := range slices.Concat(lists["--advertise-address"], lists["--node-external-ip"]) {
+		n.addresses = append(n.addresses, strings.Split(list, ",")...)
+	}
+	for _, name := range []string{"controller", "scheduler", "cloud-controller"} {
 		off, _ := ElectionOff(lists["--kube-"+name+"-arg"])
-		return off
-	})
+		n.SkipsElection = n.SkipsElection || off
+	}
 }

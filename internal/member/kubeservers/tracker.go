@@ -77,13 +77,13 @@ func (t *Tracker) Count(v sqlstore.View, limit int) *Count {
 		return nil
 	}
 	root := rootOf(v)
-	nodes := slices.DeleteFunc(t.nodes.read(v, root), func(n node) bool { return !n.writesKey })
+	nodes := slices.DeleteFunc(t.nodes.read(v, root), func(n cachedNode) bool { return !n.writesKey })
 	running := renewedAfter(keysOf(v, root), rev, renewedVersion)
 	if len(nodes)+len(running) == 0 {
 		return nil
 	}
 	stopped, _ := missing(nodes, running, limit)
-	nodes = slices.DeleteFunc(nodes, func(n node) bool { return time.Since(n.firstSeen) < RebootTime })
+	nodes = slices.DeleteFunc(nodes, func(n cachedNode) bool { return time.Since(n.firstSeen) < RebootTime })
 	_, down := missing(nodes, settled, limit)
 	return &Count{Running: len(running), Servers: len(running) + stopped, Addresses: running, Down: down}
 }
@@ -104,14 +104,14 @@ func renewedAfter(keys []Key, rev, version int64) []string {
 
 // missing returns how many nodes certainly have no API server at any of the addresses, and which ones these may be.
 // Neither numbers nor addresses alone prove that: servers may share an address, or advertise one that their Node lacks.
-func missing(nodes []node, addresses []string, limit int) (count int, names []string) {
+func missing(nodes []cachedNode, addresses []string, limit int) (count int, names []string) {
 	shortage := min(len(nodes), limit) - len(addresses)
 	if shortage <= 0 {
 		return 0, nil
 	}
 	for _, n := range nodes {
 		if !slices.ContainsFunc(n.addresses, func(own string) bool { return slices.Contains(addresses, own) }) {
-			names = append(names, n.name)
+			names = append(names, n.Name)
 		}
 	}
 	return min(shortage, len(names)), names

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"limpet/api/ops"
 	"limpet/internal/finding"
@@ -45,8 +44,9 @@ func runSite(t *testing.T, members int, story func(*k3sSite)) {
 }
 
 func serverNode(n int, args ...string) string {
-	address := protowire.AppendString([]byte("k3s.io/internal-ip\x12"), fmt.Sprintf("10.0.0.%d,fd00::%[1]d", n))
-	return "node-role.kubernetes.io/control-plane\x12\x04true" + string(address) + node(args...)
+	const role = `"labels":{"node-role.kubernetes.io/control-plane":"true"},`
+	address := fmt.Sprintf(`"annotations":{"k3s.io/internal-ip":"10.0.0.%d,fd00::%[1]d",`, n)
+	return strings.Replace(node(args...), `"annotations":{`, role+address, 1)
 }
 
 func (s *k3sSite) putNode(n int, value string) {
@@ -189,7 +189,7 @@ func TestWhichNodesAreServers(t *testing.T) {
 	for name, c := range map[string]struct{ second, want string }{
 		"a server":           {serverNode(2, "--tls-san", "10.0.0.1"), "1 of 2 warning"},
 		"no API server":      {node("--disable-apiserver"), "1 of 1 ok"},
-		"now an agent":       {strings.Replace(serverNode(2), `"server"`, `"agent" `, 1), "1 of 1 ok"},
+		"now an agent":       {strings.Replace(serverNode(2), "server", "agent", 1), "1 of 1 ok"},
 		"another reconciler": {serverNode(2, apiServerArg, "endpoint-reconciler-type=none"), "1 of 1 ok"},
 		"the usual one":      {serverNode(2, apiServerArg, "endpoint-reconciler-type=lease"), "1 of 2 warning"},
 		"a shared address":   {serverNode(2, "--advertise-address", "10.0.0.1"), "1 of 1 ok"},
@@ -205,6 +205,23 @@ func TestWhichNodesAreServers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOnlyTheStoppedServerIsNamedWithoutCloudController(t *testing.T) {
+	runSite(t, 1, func(s *k3sSite) {
+		for n := 1; n <= 2; n++ {
+			value := strings.Replace(serverNode(n, "--disable-cloud-controller"), "k3s.io/internal-ip", "other", 1)
+			s.putNode(n, with(value, fmt.Sprintf(`"status":{"addresses":[{"address":"10.0.0.%d"}]}`, n)))
+		}
+		s.run(longTime+time.Minute, 1)
+
+		var r struct{ K3s struct{ Down []string } }
+		_, body := s.members[0].Get(ops.ReportPath)
+		membertest.Must(s.t, json.Unmarshal([]byte(body), &r))
+		if !slices.Equal(r.K3s.Down, []string{"board2"}) {
+			s.t.Errorf("got %q as down, want only board2", r.K3s.Down)
+		}
+	})
 }
 
 func TestServerWithoutNodeCountsWhileItRuns(t *testing.T) {

@@ -122,7 +122,8 @@ func TestStoppedK3sIsPostedOnceAcrossARestart(t *testing.T) {
 		m := membertest.Start(t, cfg)
 		m.Put("/bootstrap/0123456789ab", "")
 		webhook.Take(10 * time.Minute) // about the open client port
-		const server = "node-role.kubernetes.io/control-plane\x12\x04true k3s.io/node-args\x12\x0a[\"server\"]"
+		const server = `{"apiVersion":"v1","kind":"Node",` +
+			`"metadata":{"labels":{"node-role.kubernetes.io/control-plane":"true"}}}`
 		m.Put("/registry/minions/board1", server)
 		webhook.Want(12*time.Minute, "k3s runs on 0 of 1 server.")
 		m.Put("/registry/minions/board2", server)
