@@ -331,7 +331,12 @@ func (e *examination) checkK3s() {
 	d := k3s.Installed()
 	list, data := d.Findings(ctx, member, k3sState(ctx))
 	runs := slices.IndexFunc(list, func(f finding.Finding) bool { return finding.K3sRuns.Matches(f) && !f.IsUnknown })
-	if runs >= 0 && d.HasServer() && !e.renewsKey(d) {
+	isSeen := e.report.K3s != nil && d.IsAlive(k3s.Data{Alive: e.report.K3s.Addresses})
+	switch {
+	case runs < 0, isSeen:
+	case !d.HasServer(): // a restore brings the key of the API server back for some seconds
+		list[runs] = finding.K3sNotInstalled.New("This machine has no k3s service, and no API server was seen here.")
+	case !e.renewsKey(d):
 		list[runs] = d.DownFinding()
 	}
 	e.findings, e.k3sKeys = append(e.findings, list...), data.Bootstrap
@@ -346,12 +351,9 @@ func (e *examination) checkK3s() {
 // renewalStep gets as much time as testWriteStep, which is more than k3s.RenewalTime.
 const renewalStep = "waiting for the API server of k3s"
 
-// renewsKey reports whether the API server of this machine renews its key. It waits for that only if the member has
-// seen no renewal, as in the first seconds after a start.
+// renewsKey waits until the API server of this machine renews its key. In the first seconds after its start, the
+// member has seen no renewal.
 func (e *examination) renewsKey(d k3s.Datastore) bool {
-	if count := e.report.K3s; count != nil && d.IsAlive(k3s.Data{Alive: count.Addresses}) {
-		return true
-	}
 	e.steps <- renewalStep
 	ctx, cancel := context.WithTimeout(e.c.Context, k3s.RenewalTime)
 	defer cancel()

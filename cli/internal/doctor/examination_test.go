@@ -82,7 +82,7 @@ func TestK3sServerThatIsOffNeedsElections(t *testing.T) {
 	member.Put("/registry/masterleases/127.0.0.1", "")
 	member.Put("/registry/minions/board1", server)
 	member.Put("/registry/minions/agent", "")
-	m.want(works, "note [k3s-wastes-writes]")
+	m.want(works, "note [k3s-wastes-writes]", "[k3s-not-installed]") // the key was never renewed
 	member.Put("/registry/minions/board2", server)
 	m.want(works, "![k3s-wastes-writes]")
 }
