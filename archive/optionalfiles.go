@@ -14,7 +14,8 @@ import (
 const maxOptionalEntries = 5000
 
 // AddOptional adds the files at or below paths, as far as they fit: earlier paths first, and within a path the smaller
-// files. It follows all links. It returns the paths that exist, but are too large or cannot be read.
+// files. It follows all links, and skips .git, whose many small files would displace the others. It returns the paths
+// that exist, but are too large or cannot be read.
 func (b Bundle) AddOptional(paths []string) (leftOut []string) {
 	left := int64(maxFileBytes)
 	for _, path := range b.Files("/") {
@@ -44,7 +45,7 @@ type fileSearch struct {
 func (s *fileSearch) visit(path string, parents []fs.FileInfo) {
 	info, err := os.Stat(path)
 	isLoop := slices.ContainsFunc(parents, func(parent fs.FileInfo) bool { return os.SameFile(parent, info) })
-	if errors.Is(err, fs.ErrNotExist) || isLoop {
+	if errors.Is(err, fs.ErrNotExist) || isLoop || filepath.Base(path) == ".git" {
 		return
 	}
 	if err == nil && !info.IsDir() {

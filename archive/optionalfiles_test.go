@@ -13,6 +13,7 @@ func TestOptionalFilesBehindLinks(t *testing.T) {
 	err := errors.Join(
 		os.WriteFile(elsewhere+"/large", make([]byte, maxFileBytes), 0o600),
 		os.WriteFile(elsewhere+"/small", nil, 0o600), os.Symlink(dir, elsewhere+"/loop"),
+		os.Mkdir(elsewhere+"/.git", 0o700), os.WriteFile(elsewhere+"/.git/HEAD", nil, 0o600),
 		os.Symlink(elsewhere, dir+"/link"), os.Symlink("none", dir+"/broken"))
 	if err != nil {
 		t.Fatal(err)

@@ -237,7 +237,7 @@ func (s setting) isOtherAddress() bool {
 	return addressFlag().MatchString(s.inner().name) && ip != nil && !ip.IsUnspecified() && !isLocalHost(address)
 }
 
-// checkMachine notes the addresses and files that the local and further settings name, and that this machine lacks.
+// checkMachine notes what the local and further settings need, and this machine lacks.
 func (l *installLine) checkMachine(further []setting) {
 	for _, name := range slices.Sorted(maps.Keys(l.d.values)) {
 		if i := slices.IndexFunc(l.d.values[name], setting.isOtherAddress); i >= 0 {
@@ -246,5 +246,9 @@ func (l *installLine) checkMachine(further []setting) {
 	}
 	for _, path := range l.d.missingFiles(further) {
 		l.note("First copy or create %s: the k3s settings name that file, and this machine lacks it.", path)
+	}
+	if wanted := l.d.missingSysctls(further); len(wanted) > 0 {
+		l.note("First put these lines into /etc/sysctl.d/90-kubelet.conf, and run %ssysctl --system. "+
+			"With protect-kernel-defaults, k3s does not start without them: %s", l.Sudo, strings.Join(wanted, ", "))
 	}
 }

@@ -20,6 +20,8 @@ var (
 	// notAnInput names what k3s writes or connects to, or what only looks like a path.
 	notAnInput = lazy.Regexp(`(?i)^(l|log|write-kubeconfig|(k3s_)?data.dir|k3s_kubeconfig_output|kubeconfig|` +
 		`path|home|etcd-.*|cluster-reset.*)$|log-(path|file|dir)$|cgroup|endpoint$|-prefix$|-paths$`)
+	// secretValue names a secret, which may begin with a slash.
+	secretValue = lazy.Regexp(`(?i)(token|secret|password|(access|secret|api).key)$`)
 	// dataDirectory is not even looked at, since it may be on a network disk that hangs.
 	dataDirectory = lazy.Regexp(`-(dir|path)$`)
 )
@@ -43,9 +45,12 @@ func pathsIn(settings []setting) map[string]string {
 	paths := map[string]string{}
 	for _, s := range settings {
 		s = s.inner()
+		if notAnInput().MatchString(s.name) || secretValue().MatchString(s.name) {
+			continue
+		}
 		for value := range strings.SplitSeq(s.value, ",") {
 			path, _, _ := strings.Cut(value, ":") // as in tls-sni-cert-key=CERT,KEY:DOMAINS
-			if filepath.IsAbs(path) && !notAnInput().MatchString(s.name) {
+			if filepath.IsAbs(path) && filepath.Ext(path) != ".sock" {
 				paths[filepath.Clean(path)] = s.name
 			}
 		}
@@ -106,6 +111,7 @@ func (d Datastore) OptionalPaths() []string {
 	paths := d.NamedFiles()
 	for _, name := range []string{
 		"agent/etc/kubelet.conf.d", "agent/etc/containerd/config.toml.tmpl", "agent/etc/containerd/config-v3.toml.tmpl",
+		"agent/etc/containerd/config.toml.d", "agent/etc/containerd/config-v3.toml.d",
 		"agent/pod-manifests", "server/manifests", "server/static",
 	} {
 		paths = append(paths, filepath.Join(d.dataDir, name))
@@ -150,12 +156,22 @@ func (d Datastore) ReadFiles(include []string) (b archive.Bundle, missing []stri
 	return b, missing, left, nil
 }
 
-// missingFiles returns the files that k3s would not find here, with further settings. It creates some itself.
-func (d Datastore) missingFiles(further []setting) []string {
+// missingFiles describes the files that k3s would not find here, with further settings. It creates some itself.
+func (d Datastore) missingFiles(further []setting) (files []string) {
 	paths := d.namedPaths()
 	maps.Copy(paths, pathsIn(further))
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(paths)), func(path string) bool {
+
+	for _, path := range slices.Sorted(maps.Keys(paths)) {
+		name := paths[path]
+		_, isVariable := d.service.env[name]
 		isCreated := strings.Contains(path, "/server/tls/") || strings.Contains(path, "/server/cred/")
-		return isCreated || path == InstallTokenFile || dataDirectory().MatchString(paths[path]) || exists(path)
-	})
+		switch {
+		case isCreated, path == InstallTokenFile, dataDirectory().MatchString(name), exists(path):
+		case isVariable: // it may be a secret with an unusual name
+			files = append(files, "the path in the variable "+name)
+		default:
+			files = append(files, path)
+		}
+	}
+	return files
 }

@@ -25,6 +25,38 @@ func TestNamedFiles(t *testing.T) {
 	}
 }
 
+func TestNotesForANewDisk(t *testing.T) {
+	for flags, want := range map[string]string{
+		"-t /hidden --agent-token /hidden\nEnvironment=K3S_TOKEN=/hidden AWS_SECRET_ACCESS_KEY=/hidden": "",
+
+		"--kubelet-arg containerd=/run/k3s/containerd/containerd.sock": "",
+
+		"--debug\nEnvironment=DB_PW=/hidden":         "the variable DB_PW",
+		"--agent-token-file /no/file":                "/no/file",
+		"--protect-kernel-defaults":                  "vm.panic_on_oom=0, kernel.panic_on_oops=1",
+		"--kubelet-arg protect-kernel-defaults=true": "vm.overcommit_memory=1",
+		"--protect-kernel-defaults=false":            "",
+	} {
+		d := machine(t, files{unitFile: start + flags, "/proc/sys/kernel/panic": "10\n"})
+		_, notes := d.InstallLine(Data{}, Install{Token: "pw", ShowsSecrets: true})
+		got := strings.Join(notes, "\n")
+		if !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "hidden") {
+			t.Errorf("%s: got %q, want %q", flags, got, want)
+		}
+	}
+}
+
+func TestBackupHasDropInsOfContainerd(t *testing.T) {
+	d := machine(t, files{
+		unitFile: start + "-d ROOT",
+		"/agent/etc/containerd/config.toml.d/a.toml": "", "/agent/etc/containerd/config-v3.toml.d/a.toml": "",
+	})
+	bundle, _, _, err := d.ReadFiles([]string{d.SecretsKeyFile()})
+	if got := bundle.Files(d.dataDir); err != nil || len(got) != 2 {
+		t.Errorf("got %q, error %v; want both drop-ins", got, err)
+	}
+}
+
 func TestLargeManifestDoesNotStopTheBackup(t *testing.T) {
 	d := machine(t, files{
 		unitFile: start + "-d ROOT", "/server/token": "pw", "/server/manifests/traefik.yaml.skip": "",
