@@ -165,7 +165,7 @@ func (l *Line) readBundle(ctx context.Context, n bundleName) (b Bundle, _ error)
 }
 
 // Files returns the files at or below roots, as they were last handed over up to a revision, or else first
-// after it; 0 is the newest. missing has the roots without files.
+// after it; 0 is the newest. missing has the roots without files. It sets l.LaterFiles.
 //
 // A bundle can be forged with the public key and write access to the place. So the roots must come from the
 // operator or from encrypted settings, and no existing file may be replaced.
@@ -177,6 +177,7 @@ func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle
 	isOthers := func(n bundleName) bool { return n.member != l.filesOf }
 	names = append(slices.DeleteFunc(slices.Clone(names), isOthers), names...)
 	out, missing = Bundle{}, slices.Clone(roots)
+	l.LaterFiles = nil
 	for i := 0; i < len(names) && len(missing) > 0; i++ {
 		b, err := l.readBundle(ctx, names[i])
 		switch {
@@ -186,7 +187,12 @@ func (l *Line) Files(ctx context.Context, rev int64, roots []string) (out Bundle
 		case err != nil:
 			return nil, nil, err
 		}
-		missing = slices.DeleteFunc(missing, func(root string) bool { return out.take(b, root) })
+		missing = slices.DeleteFunc(missing, func(root string) bool {
+			if names[i].rev > rev {
+				l.LaterFiles = append(l.LaterFiles, b.Files(root)...)
+			}
+			return out.take(b, root)
+		})
 	}
 	return out, missing, nil
 }

@@ -38,6 +38,8 @@ type Line struct {
 	Progress backup.Progress // of the bytes that are read
 	// CacheBytes is how much of the objects that were read last stays in memory, and is not downloaded again.
 	CacheBytes int64
+	// LaterFiles has the paths for which the last call of Files found only a version from after its revision.
+	LaterFiles []string
 
 	place   backup.Objects
 	name    lineName

@@ -2,6 +2,10 @@ package backupplace
 
 import (
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
 
 	"limpet/archive"
 	"limpet/cli/internal/k3s"
@@ -32,5 +36,19 @@ func SendFiles(ctx context.Context, dir string, bundle archive.Bundle, publicKey
 	if err != nil {
 		return err
 	}
+	if secret, err := server.StoredAuthority(dir); err == nil { // without a secret, the times of the files decide
+		version = contentVersion(bundle, publicKey, secret.Reveal())
+	}
 	return server.AdminOf(dir).BackUpFiles(ctx, sealed, version)
+}
+
+// contentVersion returns a version that ignores the times of the files, since k3s writes them again at each start.
+// The version is part of a public name. Without the secret, it cannot confirm a guess of the content.
+func contentVersion(bundle archive.Bundle, publicKey, secret string) uint64 {
+	sum := hmac.New(sha256.New, []byte("limpet files version 1 "+secret))
+	_, _ = fmt.Fprintln(sum, publicKey)
+	for _, path := range bundle.Files("/") {
+		_, _ = fmt.Fprintf(sum, "%q %d %x\n", path, bundle[path].Mode, sha256.Sum256(bundle[path].Data))
+	}
+	return binary.BigEndian.Uint64(sum.Sum(nil))
 }

@@ -84,6 +84,13 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 	if err := files.CheckFree(); err != nil {
 		return err
 	}
+	later := slices.DeleteFunc(files.Files("/"), func(path string) bool {
+		return !slices.Contains(line.LaterFiles, path)
+	})
+	if len(later) > 0 {
+		r.result.warn("the backup does not have these files from the restored time, so they are from a later time. " +
+			"Check them before you use them: " + strings.Join(later, ", "))
+	}
 	r.result.Files = append(r.result.Files, files.Files("/")...)
 	r.result.MissingFiles = append(r.result.MissingFiles, missing...)
 	return files.WriteFiles()
