@@ -54,3 +54,20 @@ func TestK3sStartsAfresh(t *testing.T) {
 
 	m.Must("grep CATTLE /etc/default/k3s && limpet-uninstall.sh --force && ! grep CATTLE /etc/default/k3s")
 }
+
+// TestK3sResetAfterFailedFirstStart leaves only the bootstrap key, as a k3s does whose API server has never started.
+func TestK3sResetAfterFailedFirstStart(t *testing.T) {
+	t.Parallel()
+	m := newBoardsForK3s(t, 1)[0]
+	m.typeLine(lastLine(m.typeLine(installWithK3s)))
+	m.Must("k3s-uninstall.sh && etcdctl del --prefix /registry/ && limpet put /registry/mine 1")
+
+	const reset = "sudo limpet k3s reset"
+	checkSays(t, m.typeLine(setUpAgain), reset)
+	m.typeLine(reset)
+	if got := m.Must("etcdctl get --prefix --keys-only /"); got != "/registry/mine" {
+		t.Errorf("got the keys %q, want only /registry/mine", got)
+	}
+	m.typeLine(lastLine(m.typeLine(setUpAgain)))
+	m.waitFinding("k3s-runs")
+}

@@ -57,7 +57,8 @@ func runReset(b *board) error {
 	if len(data.Bootstrap) == 0 {
 		return program.PrintResult(b.c, resetResult{}, "limpet has no k3s data, so nothing was deleted.\n")
 	}
-	if err := checkOnlyCluster(b.c.Context, data.Prefix); err != nil {
+	prefixes, err := ownPrefixes(b.c.Context, data)
+	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	b.say("%s", describeData(b.c.Context, data))
@@ -71,7 +72,7 @@ func runReset(b *board) error {
 	if _, err := b.readUnusedData(); err != nil { // the user may have taken a long time
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
-	result, err := b.saveAndDelete(b.c.Context, data)
+	result, err := b.saveAndDelete(b.c.Context, prefixes)
 	if err != nil {
 		return err
 	}
@@ -97,11 +98,11 @@ func (b *board) undoResetLines(data k3s.Data, result resetResult) string {
 		"--cluster", b.report.Cluster, "--rev", fmt.Sprint(result.revision), "--recovery-key-file", "-")
 }
 
-// checkOnlyCluster returns an error unless prefix is proven to be that of k3s, and leaves room for other keys.
-func checkOnlyCluster(ctx context.Context, prefix string) error {
+// ownPrefixes returns the prefixes of the keys that are proven to belong to k3s, or an error if that is ambiguous.
+func ownPrefixes(ctx context.Context, data k3s.Data) ([]string, error) {
 	all, err := askMember(ctx, callTimeout, clientv3.OpGet("/", clientv3.WithPrefix(), clientv3.WithKeysOnly()))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var found []string
 	for _, kv := range all.Get().Kvs {
@@ -109,11 +110,16 @@ func checkOnlyCluster(ctx context.Context, prefix string) error {
 			found = append(found, other+"/")
 		}
 	}
-	if prefix != "/" && slices.Equal(found, []string{prefix}) {
-		return nil
+
+	bootstrap := slices.Collect(maps.Keys(data.Bootstrap))
+	switch {
+	case len(found) == 0: // k3s has failed before its API server was ready
+		return bootstrap, nil
+	case data.Prefix != "/" && slices.Equal(found, []string{data.Prefix}):
+		return append(bootstrap, data.Prefix), nil
 	}
-	return fmt.Errorf("cannot tell which keys belong to k3s: the prefixes of Kubernetes are %q. Run limpet snapshot "+
-		"save, and delete the k3s objects and /bootstrap/ with limpet etcdctl del --prefix", found)
+	return nil, fmt.Errorf("cannot tell which keys belong to k3s: the prefixes of Kubernetes are %q. Run limpet "+
+		"snapshot save, and delete the k3s objects and /bootstrap/ with limpet etcdctl del --prefix", found)
 }
 
 // readUnusedData returns an error if a k3s server is known to use the data.
@@ -137,7 +143,7 @@ func (b *board) readUnusedData() (k3s.Data, error) {
 }
 
 // saveAndDelete deletes all k3s data in one transaction, and only if the snapshot has all of it.
-func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetResult, _ error) {
+func (b *board) saveAndDelete(ctx context.Context, prefixes []string) (result resetResult, _ error) {
 	var printed bytes.Buffer
 	var snapshot struct {
 		Location  string
@@ -153,7 +159,7 @@ func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetR
 	}
 	var isSaved []clientv3.Cmp
 	var deletes []clientv3.Op
-	for _, prefix := range append(slices.Collect(maps.Keys(data.Bootstrap)), data.Prefix) {
+	for _, prefix := range prefixes {
 		isSaved = append(isSaved, clientv3.Compare(clientv3.ModRevision(prefix), "<", snapshot.Revision+1).WithPrefix())
 		deletes = append(deletes, clientv3.OpDelete(prefix, clientv3.WithPrefix()))
 	}
@@ -163,7 +169,7 @@ func (b *board) saveAndDelete(ctx context.Context, data k3s.Data) (result resetR
 		return result, fmt.Errorf("%w. It is unknown whether the data was deleted; %s has it. Repeat: %s",
 			err, snapshot.Location, resetLine)
 	case !resp.Txn().Succeeded:
-		return result, fmt.Errorf("a program still writes below %s: stop it first. Nothing was deleted", data.Prefix)
+		return result, errors.New("a program still writes the keys of k3s: stop it first. Nothing was deleted")
 	}
 	result.Snapshot, result.revision, result.isEncrypted = snapshot.Location, snapshot.Revision, snapshot.Encrypted
 	for _, one := range resp.Txn().Responses {
