@@ -1082,7 +1082,10 @@ main() {
 		return 0
 	fi
 	[ -z "$RESTORE_FROM" ] || is_restored || TO_RESTORE=$RESTORE_FROM
-	backup=$(in_step check config set --file "$CONFIG" "$@") || fatal "invalid settings; the service was not changed. See install.sh --help"
+	if ! backup=$(in_step check config set --file "$CONFIG" "$@"); then
+		[ -z "$TO_RESTORE" ] || fatal "nothing was restored or changed"
+		fatal "invalid settings; the service was not changed. See install.sh --help"
+	fi
 	[ -z "$WITH_K3S" ] || prepare_k3s
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"

@@ -29,6 +29,8 @@ var intendedDifferences = map[string]string{
 	withSiteFiles + " settings: old flags after an order": "an old install command undid the owner's order",
 	withSiteFiles + " variables: v2 answers":              "it ignored ETCDCTL_API=2, and v0.6.0 obeys it",
 
+	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
+
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 

@@ -139,9 +139,10 @@ func (c installation) checkRestore() error {
 		id, _ := datadir.ReadIdentity(dir)
 		hasOutlivedSystem := c.Service == nil && id.InCluster() && !id.Fresh // limpet restore keeps such data
 		if from != "" && hasMember(dir) && !id.Restoring && !hasOutlivedSystem {
-			return fmt.Errorf("%s contains a member's data. To keep the data, omit --restore-from. To replace it, "+
-				"run %s-uninstall.sh first. To restore only settings and files, add --keep-data to that",
-				dir, c.serviceName())
+			return fmt.Errorf("%s contains a member's data. To keep the data, omit --restore-from. To restore only "+
+				"settings and files, first run %s-uninstall.sh --keep-data.\n"+
+				"On a new card, uninstall as below, and repeat this command. %s.\n    %s", dir, c.serviceName(),
+				UninstallWarning, cmp.Or(c.Service.UninstallLine(), c.serviceName()+"-uninstall.sh"))
 		}
 	}
 	return nil

@@ -38,8 +38,8 @@ func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() e
 			defer printer.NewProgressLine("k3s").Clear()
 			failure := Control(ctx, "k3s", "start")
 			if failure != nil && err == nil {
-				failure = fmt.Errorf("the data was replaced, but k3s does not start: %w. If the data is from before a "+
-					"rotation of the k3s token or keys, run: sudo limpet k3s setup", failure)
+				failure = fmt.Errorf("the data was replaced, but k3s does not start: %w. To give it the token and "+
+					"the keys of this data, run: sudo limpet k3s setup", failure)
 			}
 			err = errors.Join(err, failure)
 		}()

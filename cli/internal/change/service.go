@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
 	"limpet/safefile"
 	"limpet/systemd"
@@ -159,3 +160,23 @@ func putFile(path, text string) error {
 	}
 	return safefile.WriteFor(path, []byte(text), mode, nil)
 }
+
+// UninstallLine returns the commands that remove the member and a k3s server, with their data. It returns "" for a
+// service that install.sh has not installed. s may be nil.
+func (s *Service) UninstallLine() string {
+	if s == nil {
+		return ""
+	}
+	script := filepath.Join(filepath.Dir(s.Bin), s.Name+"-uninstall.sh")
+	switch {
+	case s.isPackaged, !exists(script):
+		return ""
+	case s.Name == "limpet" && k3s.Installed().HasServer():
+		return "k3s-uninstall.sh && " + script
+	}
+	return script
+}
+
+// UninstallWarning says what the UninstallLine costs.
+const UninstallWarning = "That deletes the present data of limpet and of k3s, with its local volumes, and the " +
+	"drop-ins of limpet's service, such as a memory limit"

@@ -45,9 +45,11 @@ func RestoreBackupCommand(version string) *cli.Command {
 	return &cli.Command{
 		Name: "restore", Usage: "if all data is lost or wrong: replace it from a backup or a snapshot",
 		ArgsUsage: "[SOURCE]",
-		Description: "Use this if all data is lost, or must go back in time. On a new card or node, first\n" +
-			"read limpet help failed-node. To undo one mistake, use limpet revert. If a node has its data but\n" +
-			"no quorum, use limpet recover. For a damaged database, use limpet check.\n\n" +
+		Description: "Use this if all data is lost, or must go back in time. To undo one mistake, use\n" +
+			"limpet revert. If a node has its data but no quorum, use limpet recover. For a damaged\n" +
+			"database, use limpet check.\n\n" +
+			"On a new card or node, read limpet help failed-node, and restore with the installer instead:\n\n" +
+			"    sh install.sh --restore-from PLACE --recovery-key-file key\n\n" +
 			"SOURCE is a backup destination, a limpet or etcd snapshot, or k3s's state.db. It is not\n" +
 			"modified. The default is the newest intact state in this node's backup.\n\n" +
 			"    sudo limpet restore --at '2026-12-18 14:03 CET' --recovery-key-file key\n" +
@@ -77,7 +79,8 @@ func RestoreBackupCommand(version string) *cli.Command {
 				"without --data-dir, restore only these files and no data"},
 			recoverykey.Flag(),
 			program.YesFlag(), program.VerboseFlag(),
-			&cli.BoolFlag{Name: "force", Usage: "restore even if the cluster still runs on other machines"},
+			&cli.BoolFlag{Name: "force",
+				Usage: "restore even if the cluster still runs on other machines, or k3s would not start on the data"},
 			&cli.StringFlag{Name: "config-file", TakesFile: true, Usage: "also restore the member's settings into this `FILE`, and its keys and included files"},
 			&cli.StringFlag{Name: "owner",
 				Usage: "with --config-file: the `USER` to own the data, the token and the keys"},
@@ -126,13 +129,14 @@ func (r *backupRestore) restoreFrom(source, cluster string) error {
 		}
 		return restoreFile(c, r.cfg, r.board.snapshotPath(source), r.board)
 	}
+	r.source, r.cluster = source, cluster
 	if err := r.readFlags(); err != nil {
 		return err
 	}
 	if r.board != nil {
-		cluster = cmp.Or(cluster, r.board.Config.ClusterName)
+		r.cluster = cmp.Or(cluster, r.board.Config.ClusterName)
 	}
-	return withLines(c, source, cluster, r.run)
+	return withLines(c, source, r.cluster, r.run)
 }
 
 // backupRestore is a run of limpet restore.
@@ -146,6 +150,8 @@ type backupRestore struct {
 	old    *archive.Settings // of the member that is restored; nil if the backup has none
 	board  *board            // nil unless the installed member is replaced
 	result restoreResult
+
+	source, cluster string // the backup destination, and the chosen cluster in it; each may be empty
 }
 
 // readFlags returns the errors that need no look at the backup.
@@ -159,8 +165,6 @@ func (r *backupRestore) readFlags() (err error) {
 		return errors.New("--at and --rev are both given; give one")
 	case c.IsSet("revision") && r.target.Revision < 1:
 		return cmdline.InvalidValue("rev", c.String("revision"), "1 or more")
-	case r.cfg.DataDir == "" && r.config == nil && (len(r.roots) == 0 || c.IsSet("at")):
-		return noDataDirError(c)
 	case c.IsSet("at"):
 		// Whether it is in the future depends on the backup: a board with a new card may not know the date yet.
 		if r.target.Time, err = cmdline.ParseTime(c.String("at"), time.Now()); err != nil {
@@ -170,8 +174,16 @@ func (r *backupRestore) readFlags() (err error) {
 			return cmdline.InvalidValue("at", c.String("at"), "a time after 1970")
 		}
 	}
-	if r.keys, err = readRecoveryKeys(c); err != nil || r.cfg.DataDir == "" || r.config != nil || r.board != nil {
+	if r.keys, err = readRecoveryKeys(c); err != nil {
 		return err
+	}
+
+	needsDataDir := len(r.roots) == 0 || c.IsSet("at")
+	switch {
+	case r.cfg.DataDir == "" && r.config == nil && needsDataDir:
+		return fmt.Errorf("%w, and run:\n    %s", noDataDirError(c), r.installLine())
+	case r.cfg.DataDir == "", r.config != nil, r.board != nil:
+		return nil
 	}
 	return r.checkDataDir()
 }
@@ -197,6 +209,7 @@ func absolutePaths(list string) (paths []string, err error) {
 }
 
 func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
+	r.source = place
 	line := lines[0]
 	if len(lines) > 1 {
 		line = r.lastLine(lines)

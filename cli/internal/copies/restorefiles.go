@@ -70,6 +70,9 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 			delete(files, path)
 		}
 	}
+	if err := r.removeLeftovers(files, d); err != nil {
+		return err
+	}
 	if !r.c.IsSet("files") {
 		missing = d.OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
 		r.dropUnwanted(files, d, line.Cluster())
@@ -82,6 +85,10 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 		}
 	}
 	if err := files.CheckFree(); err != nil {
+		if r.isNewK3sCard() && d.HasServer() {
+			return fmt.Errorf("%w. If k3s is newly installed, remove it instead, with its data and local volumes:\n"+
+				"    k3s-uninstall.sh", err)
+		}
 		return err
 	}
 	later := slices.DeleteFunc(files.Files("/"), func(path string) bool {
@@ -142,7 +149,7 @@ func (r *backupRestore) restoreK3sKeys(line *archive.Line, database string) erro
 	}
 	if r.board != nil {
 		r.board.k3sKeys = found
-		return nil
+		return r.checkNewCard(line, data)
 	}
 	return d.WriteKeys(found)
 }

@@ -34,6 +34,16 @@ func (d Datastore) IsReissued(path string) bool {
 	return isOfK3s || !isOwners
 }
 
+// IsGenerated reports whether limpet or k3s has written a file for one installation, and no owner needs it afterwards.
+func (d Datastore) IsGenerated(path string, content []byte) bool {
+	if _, variables, _ := envFiles(""); path == variables {
+		return len(content) == 0 // SetLeaseVariables has emptied it
+	}
+	name := strings.TrimPrefix(path, filepath.Dir(d.configFile)+"/")
+	isCertificate := slices.Contains([]string{"limpet-ca.crt", "limpet-client.crt", "limpet-client.key"}, name)
+	return isCertificate || path == d.ownFile() || path == NodePasswordFile
+}
+
 // BackupPaths returns the paths that a backup must have. They may not exist yet. The directory tls is among them
 // because it may have the root keys of a custom CA, which are not in the data.
 func (d Datastore) BackupPaths() []string {

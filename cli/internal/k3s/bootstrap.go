@@ -113,6 +113,13 @@ func (d Datastore) IsLockedOut(data Data) bool {
 	return lacksKubeconfig || d.HasNewerKeys(data.Bootstrap, d.Token())
 }
 
+// IsOfOtherCluster reports whether no token on this machine opens the data, or k3s has generated other keys here.
+func (d Datastore) IsOfOtherCluster(b Bootstrap) bool {
+	prepared, _ := os.ReadFile(InstallTokenFile) // it is optional
+	hasToken := b.Accepts(d.Token()) || b.Accepts(prepared)
+	return !hasToken || d.HasNewerKeys(b, d.Token())
+}
+
 // BelongsTo reports whether this server has the token and the certificate authority of the data. Separate clusters
 // may share a token.
 func (d Datastore) BelongsTo(b Bootstrap) bool {

@@ -150,7 +150,8 @@ func (d Datastore) RestoreWarning(r Restored, found Keys) string {
 		return "k3s cannot read this data without its old token. Before k3s starts, put that token into " +
 			d.TokenFile() + guide
 	case !r.Accepts(token), found.Token != nil && d.HasServer():
-		return "k3s will not start: this data needs another token, as after k3s token rotate. " + setUp
+		return "k3s will not start: this data needs another token, as after a reinstallation or k3s token rotate. " +
+			setUp
 	case needsKey && !r.IsKeyFile(key) && found.Secrets == nil:
 		return "k3s cannot read the Secrets in this data without their key. Before k3s starts, copy " +
 			d.SecretsKeyFile() + " from a server or an old disk" + guide

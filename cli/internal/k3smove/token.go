@@ -81,6 +81,11 @@ func (b *board) unlockK3s(ctx context.Context) error {
 	if err := k3s.WriteInstallToken(token); err != nil {
 		return err
 	}
+	if b.isAlone() { // a reinstalled k3s has another password
+		if err := b.forgetNodePassword(ctx, b.store.NodeName()); err != nil {
+			return err
+		}
+	}
 	// Without its files in tls, k3s overwrites the files in cred that the data has.
 	// The key for Secrets may be nowhere else.
 	keepsCred := b.before.From.Kind == "" && !data.Bootstrap.HasSecretsKey([]byte(token))

@@ -1,0 +1,101 @@
+package copies
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"limpet/archive"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cli/serverflags"
+	"limpet/internal/shell"
+)
+
+// A new card has one path of recovery: install.sh --restore-from. This file leads to it from limpet restore, and
+// clears it of what an earlier installation has left.
+
+// installLine returns the command that does this restore on a new card. It omits secrets.
+func (r *backupRestore) installLine() string {
+	c := r.c
+	line := shell.New("sh", "install.sh", "--restore-from", cmp.Or(r.source, "PLACE"))
+	if file := c.String("recovery-key-file"); file != "" && file != "-" {
+		line = line.With("--recovery-key-file", file)
+	} else if len(r.keys) > 0 {
+		line = line.With("--recovery-key-file", "FILE")
+	}
+
+	if !r.target.Time.IsZero() {
+		line = line.With("--restore-at", r.target.Time.Format(time.RFC3339Nano))
+	}
+	if r.cluster != "" {
+		line = line.With("--restore-cluster", r.cluster)
+	}
+	for _, name := range []string{"revision", "member"} {
+		if c.IsSet(name) {
+			line = line.With("--restore-"+name, c.String(name))
+		}
+	}
+	for _, f := range serverflags.S3KeyFlags() {
+		if name := f.Names()[0]; c.IsSet(name) && name != "s3-secret-key" && name != "s3-session-token" {
+			line = line.With("--" + name + "=" + c.String(name))
+		}
+	}
+	return line.String()
+}
+
+// checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s
+// could not start here, and the backup has the files for that. Otherwise the data alone may be what the user wants.
+func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) error {
+	b := r.board
+	uninstall := b.Service.UninstallLine()
+	own := strings.Fields(b.cluster + " " + b.origin.Earlier)
+	isOwn := slices.ContainsFunc(own, func(id string) bool { return backupplace.IsOf(line, id) })
+	if isOwn || r.old == nil || uninstall == "" {
+		return nil
+	}
+	advice := fmt.Sprintf("this backup is from another installation, and limpet restore brings only its data, "+
+		"without its settings, tokens and files.\nOn a new card, run this instead, in the directory of install.sh. "+
+		"%s.\n    %s && %s\n", change.UninstallWarning, uninstall, r.installLine())
+
+	d := k3s.Installed()
+	isForK3s := b.Config.K3s || d.HasServer()
+	isMeant := r.c.Bool("force") || r.c.Bool("yes") && !isForK3s
+	if !isMeant && d.IsOfOtherCluster(data.Bootstrap) && line.FindFile(r.c.Context, data.Accepts) != nil {
+		return fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
+			"Nothing was changed", advice)
+	}
+	if b.Config.Backup.Place == "" {
+		_, _ = fmt.Fprint(r.c.App.ErrWriter, "warning: ", advice)
+	}
+	return nil
+}
+
+// isNewK3sCard reports whether install.sh restores a k3s server with its data.
+func (r *backupRestore) isNewK3sCard() bool {
+	isInstaller := os.Getenv("INSTALL_LIMPET_STEP") == "restore" && r.config != nil
+	return isInstaller && r.config.file == connect.InstalledConfigFile && r.restoresK3s() && r.result.KeptData == ""
+}
+
+// removeLeftovers deletes the generated files that the uninstallers of limpet and k3s leave, if files has others.
+func (r *backupRestore) removeLeftovers(files archive.Bundle, d k3s.Datastore) error {
+	if !r.isNewK3sCard() || d.HasServer() || d.IsAgent() {
+		return nil
+	}
+
+	for _, path := range files.Files("/") {
+		there, err := os.ReadFile(path)
+		if err == nil && d.IsGenerated(path, there) && !bytes.Equal(there, files[path].Data) {
+			if err := os.Remove(path); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

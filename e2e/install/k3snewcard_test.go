@@ -1,0 +1,81 @@
+//go:build linux
+
+package install
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestK3sDisasterInAnyOrder installs something on each new card, and tries one way to restore. From then on, it types
+// only printed commands. Each card is restored from the backup of the card before it.
+func TestK3sDisasterInAnyOrder(t *testing.T) {
+	t.Parallel()
+	s := newK3sSite(t, 1)
+	s.install("--secrets-encryption --cluster-domain pantry.test")
+	s.makeSecret("first")
+	s.waitSafe()
+
+	const (
+		restore   = "sudo /root/here/limpet restore " + backupFolder
+		installer = "sh install.sh --restore-from " + backupFolder
+		withK3s   = installWithK3s + "\n" + getK3s + "K3S_TOKEN=new sh -s - server"
+		services  = "systemctl show -p MainPID limpet k3s"
+	)
+	for _, c := range []struct{ installed, tried string }{
+		{"", restore},
+		{"sh install.sh", restore},
+		{installWithK3s, installer},
+		{withK3s, restore},
+		{withK3s, installer},
+		{getK3s + "sh -s - server", installer},
+	} {
+		s.loseCards()
+		m := s.first()
+		m.typeLine(c.installed)
+		before := m.Must(services)
+		refusal := m.typeRefused(c.tried + s.recoveryKeyFlag())
+		if m.Must(services) != before || strings.Contains(refusal, "invalid settings") {
+			t.Errorf("%+v: the refusal has restarted a service, or blames the settings", c)
+		}
+
+		screen := m.typeLine(printedLine(t, refusal, "install.sh"))
+		if c.tried == installer { // it has asked to be repeated
+			screen = m.typeLine(c.tried + s.recoveryKeyFlag())
+		}
+		if strings.Contains(screen, "k3s cannot") {
+			t.Errorf("%+v: the restore has kept settings of the removed installation", c)
+		}
+		m.typeLine(printedLine(t, screen, getK3s))
+
+		s.checkSecrets("first")
+		checkSays(t, m.Must("systemctl show -p ExecStart k3s"), "--secrets-encryption", "pantry.test")
+		m.waitHealthyK3s()
+		s.waitUploaded()
+	}
+}
+
+// TestK3sDisasterWithOnlyTheData forces the restore on a reinstalled card, and follows its advice. Before that, it
+// checks that the backup gets no new version of the files when k3s restarts.
+func TestK3sDisasterWithOnlyTheData(t *testing.T) {
+	t.Parallel()
+	s := newK3sSite(t, 1)
+	s.install("")
+	s.makeSecret("first")
+	const versions = "limpet backup send-files >&2 && ls " + backupFolder + "/*/files"
+	s.restartK3s("")
+	before := s.first().Must(versions)
+	s.restartK3s("")
+	if after := s.first().Must(versions); after != before {
+		t.Errorf("after a restart of k3s, the backup has\n%s\nwant\n%s", after, before)
+	}
+	s.waitSafe()
+
+	s.loseCards()
+	m := s.first()
+	m.typeLine(printedLine(t, m.typeLine(installWithK3s), getK3s))
+	screen, _ := m.tryTyping("sudo limpet restore --force " + backupFolder + s.recoveryKeyFlag())
+	checkSays(t, screen, "--restore-from", setUpAgain)
+	m.typeLine(setUpAgain)
+	s.checkSecrets("first")
+}
