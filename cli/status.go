@@ -72,7 +72,7 @@ func showStatus(c *cli.Context) error {
 		if !strings.Contains(why, rows[0].Endpoint) {
 			why = rows[0].Endpoint + ": " + why
 		}
-		return errors.New(why)
+		return connect.ExplainVariables(c, errors.New(why))
 	}
 	if report != nil {
 		report.Assess() // the member may run an older release
@@ -85,7 +85,11 @@ func showStatus(c *cli.Context) error {
 	case report != nil && !report.Findings.Works():
 		return cmdline.ExitCode(report.Findings.ExitStatus())
 	case failed > 0:
-		return fmt.Errorf("%d of %s returned no status", failed, plural.Count(len(rows), "member"))
+		err := fmt.Errorf("%d of %s returned no status", failed, plural.Count(len(rows), "member"))
+		if failed < len(rows) {
+			return err
+		}
+		return connect.ExplainVariables(c, err)
 	case slices.ContainsFunc(rows, memberStatus.refusesWrites):
 		return cmdline.ExitCode(2)
 	}

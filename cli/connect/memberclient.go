@@ -76,11 +76,12 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 func NewClient(c *cli.Context) (*Client, error) {
 	dir := c.String("data-dir")
 	if dir != "" && c.String("cacert")+c.String("cert") != "" {
-		return nil, errors.New("--data-dir replaces --cacert, --cert and --key; give only one of them")
+		err := errors.New("--data-dir replaces --cacert, --cert and --key; give only one of them")
+		return nil, ExplainVariables(c, err)
 	}
 	mc, err := NewRemoteClient(c, "endpoints", "")
 	if err != nil {
-		return nil, err
+		return nil, ExplainVariables(c, err)
 	}
 	mc.Remedy = "start a member with limpet server, or name another address with --endpoints"
 	given := c.IsSet("endpoints")

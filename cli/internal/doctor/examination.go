@@ -240,7 +240,7 @@ func (e *examination) askEndpoints() (failures []error, err error) {
 		if !strings.Contains(err.Error(), endpoint) {
 			err = fmt.Errorf("%s: %w", endpoint, err)
 		}
-		failures = append(failures, err)
+		failures = append(failures, connect.ExplainVariables(e.c, err))
 	}
 	if leaderless != nil {
 		e.useReport(leaderless)
