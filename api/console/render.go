@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"limpet/internal/shell"
 )
 
 //go:embed templates static
@@ -25,7 +27,7 @@ var staticTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "t
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "static": staticURL, "key": keyText, "size": sizeText, "count": countText, "moment": time.UnixMilli, "split": strings.Split,
-		"plural": pluralText, "unbroken": unbroken,
+		"plural": pluralText, "unbroken": unbroken, "sudo": shell.WithSudo,
 		"nextSecond": func(ms int64) int64 { return (ms + 999) / 1000 * 1000 },
 	}).ParseFS(files, "templates/*.html"))
 })

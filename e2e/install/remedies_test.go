@@ -56,6 +56,10 @@ func TestRemedies(t *testing.T) {
 	m.waitValue("newer", "1")
 	m.waitDiagnosis("healthy", func(d diagnosis) bool { return d.code == 0 })
 
+	_, resume, _ := strings.Cut(m.typeLine("sudo limpet backup disable"), "to resume it: ")
+	m.typeLine(resume)
+	m.waitFinding("backup-current")
+
 	m.Must("systemctl stop limpet")
 	screen, _ := m.tryTyping("limpet doctor")
 	checkSays(t, screen, "[no-rights]")

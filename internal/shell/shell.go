@@ -45,6 +45,12 @@ func (c Command) String() string { return strings.Join(slices.Concat(c.variables
 // Line is New(words...).String().
 func Line(words ...string) string { return New(words...).String() }
 
+// commandStart matches the beginning of each command in a line, with its sudo if it has one.
+var commandStart = regexp.MustCompile(`(^|; |&& )(?:sudo )?(\S)`)
+
+// WithSudo returns a line of commands in which each runs as root.
+func WithSudo(commands string) string { return commandStart.ReplaceAllString(commands, "${1}sudo $2") }
+
 // Value is the value of a variable, which may be a secret. It cannot become an argument: arguments show in the
 // process list and in sudo's log, and k3s's installer writes them into a unit that all users can read.
 type Value struct{ quoted string }

@@ -38,7 +38,7 @@ func disableBackup(c *cli.Context, _ []string) error {
 	text := "the cluster has no continuous backup"
 	if b := report.Backup; b != nil {
 		text = "backup in " + printer.Printable(b.Place) + ": disabled; nothing was deleted there\n" +
-			"to resume it: " + printer.Printable(finding.EnableBackup(b.Place))
+			"to resume it: " + printer.Printable(printer.ForUser(finding.EnableBackup(b.Place)))
 	}
 	if err := admin.DisableBackup(c.Context); err != nil {
 		return err

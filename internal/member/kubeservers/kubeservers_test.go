@@ -92,6 +92,9 @@ func wantWarning(t *testing.T, m *membertest.Member, want string) {
 		t.Errorf("%s: got the warnings %q, want %q", m.Config.Name, got, want)
 	}
 	_, page := m.Get(ops.ConsolePath)
+	if want != "" && !strings.Contains(page, ">sudo limpet k3s setup<") {
+		t.Errorf("%s: the console lacks the command with sudo", m.Config.Name)
+	}
 	if shown := strings.Contains(page, "2 API servers use this store (10.0.0.1, 10.0.0.2)"); shown != (want != "") {
 		t.Errorf("%s: the console shows the warning: %v, want %q", m.Config.Name, shown, want)
 	}
