@@ -55,3 +55,20 @@ func testOpenPortInK3sCluster(t *testing.T) {
 	cfgs[2].DataDir = newConfig(t).DataDir
 	wantWaiting(t, finding.WaitsForClosedPort, cfgs[2])
 }
+
+func TestPlainPeerPortWarnsWithK3s(t *testing.T) { simulate(t, testPlainPeerPortWarnsWithK3s) }
+
+func testPlainPeerPortWarnsWithK3s(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.AdvertisePeerURLs = slices.Clone(cfg.ListenPeerURLs)
+	cfg.ListenPeerURLs = []string{strings.Replace(cfg.ListenPeerURLs[0], "127.0.0.1", "0.0.0.0", 1)}
+	m := start(t, cfg)
+	for _, want := range []finding.Level{finding.Note, finding.Warning} {
+		testtime.Until(t, "plain-peers is a "+string(want), func() bool {
+			return slices.ContainsFunc(m.local.Report(t.Context()).Findings, func(f finding.Finding) bool {
+				return finding.PlainPeers.Matches(f) && f.Level == want
+			})
+		})
+		m.put("/bootstrap/0123456789ab", "sealed")
+	}
+}

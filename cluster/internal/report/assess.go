@@ -185,6 +185,11 @@ func (r *Report) assessSecurity() {
 			r.add(finding.OpenPort(m.Name, m.Health.OpenURLs[0]))
 		}
 	}
+	for i, f := range r.Findings {
+		if finding.PlainPeers.Matches(f) && r.servesK3s() { // that port gives the Secrets away, too
+			r.Findings[i].Level = finding.Warning
+		}
+	}
 	if len(r.Plain) > 0 {
 		r.add(finding.PeersWithoutTLS.New("The connections to " + strings.Join(r.Plain, ", ") +
 			" have no TLS, so others can read and change the data in transit."))
