@@ -445,6 +445,9 @@ fact() { with_config facts "$@" 2>/dev/null; }
 
 is_fact() { [ "$(fact "$@")" = true ]; }
 
+# waits_for prints what a running member waits for, if it has never been in a cluster.
+waits_for() { [ -n "$WITNESS" ] || is_fact in-cluster "$DATA" || fact waiting "$DATA" || true; }
+
 # has_same_settings reports whether the flags in its arguments, and the variables, change nothing.
 has_same_settings() { [ "$(in_step set facts same-settings "$CONFIG" "$@" 2>/dev/null)" = true ]; }
 
@@ -794,7 +797,8 @@ start_service() {
 		return 0
 	fi
 	if [ -z "$PENDING$AT_RESTART$FORCE_RESTART" ] && [ "$BEFORE" = "$(state)" ] && is_running; then
-		info "no change: $NAME keeps running"
+		waiting=$(waits_for)
+		info "no change: $NAME keeps running${waiting:+, and is still waiting $waiting}"
 		return 0
 	fi
 	if [ "$INIT" = systemd ]; then
@@ -1112,7 +1116,7 @@ main() {
 	start_service "$@"
 	advise warn
 	if [ -n "$WITH_K3S" ] || { [ -e "$UNFINISHED" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
-	[ -e "$UNFINISHED" ] || return 0
+	[ -e "$UNFINISHED" ] || [ -n "$(waits_for)" ] || return 0
 	advise next
 	as_root rm -f "$UNFINISHED"
 }

@@ -151,3 +151,58 @@ func TestRemediesOfCopies(t *testing.T) {
 	})
 	second.endFinding("second-writer", "")
 }
+
+// TestRemediesBehindAFirewall opens only the ports of etcd, so that founders cannot discover each other.
+func TestRemediesBehindAFirewall(t *testing.T) {
+	t.Parallel()
+	all := newBoardsForK3s(t, 3)
+	for _, m := range all {
+		m.Firewall(`table inet etcd {
+			chain in {
+				type filter hook input priority 0; policy drop
+				iifname "lo" accept
+				ct state established accept
+				tcp dport 2379-2381 accept
+			}
+		}`)
+	}
+	first := all[0]
+	var join string
+	for _, flags := range []string{"", "", " --max-txn-ops 200"} {
+		screen := first.typeLine(installWithK3s + " --bootstrap-expect 3" + flags)
+		checkSays(t, screen, "2382", "--join "+first.IP().String())
+		if strings.Contains(screen, "is ready") {
+			t.Error("a waiting founder is called ready")
+		}
+		join = printedLine(t, screen, joinText)
+	}
+
+	all[1].typeLine(join)
+	checkSays(t, first.Run("limpet doctor").Stdout, "2382", "--join")
+	for _, m := range all[1:] {
+		m.typeLine(join + " --join " + first.IP().String())
+	}
+	first.waitMembers(3)
+	first.waitFinding("writes-work")
+}
+
+// TestRemediesOfALocalBackup adds a server to one that has its backup on a USB stick.
+func TestRemediesOfALocalBackup(t *testing.T) {
+	t.Parallel()
+	all := newBoardsForK3s(t, 2, "--bind="+openTempDir(t)+":/run/stick")
+	a, b := all[0], all[1]
+	a.Must("mkdir /mnt/usb && mount --bind /run/stick /mnt/usb")
+	a.typeLine(printedLine(t, a.typeLine(installWithK3s), getK3s))
+	a.typeLine("sudo limpet backup enable /mnt/usb/limpet")
+
+	const sameDisk = "All nodes need the same"
+	screen := a.typeLine("sudo limpet k3s add-node")
+	checkSays(t, screen, sameDisk)
+	b.typeLine(printedLine(t, screen, joinText))
+	b.waitFinding("backup-error")
+	screen, _ = b.tryTyping("sudo limpet doctor")
+	checkSays(t, strings.Join(strings.Fields(screen), " "), sameDisk)
+
+	a.typeLine(enableBackup)
+	b.waitFinding("backup-current")
+}

@@ -152,6 +152,13 @@ func Sentence(text string, names ...string) string {
 // EnableBackup returns the command that enables the backup in a place.
 func EnableBackup(place string) string { return shell.Line("limpet", "backup", "enable", place) }
 
+// OpenPorts is advice for members that do not find each other. A firewall for etcd opens only 2379 to 2381.
+const OpenPorts = "open TCP 2380 and 2382, and UDP 2382 and 2383"
+
+// SameBackupDisk is advice for a cluster whose backup is in a directory.
+const SameBackupDisk = "All nodes need the same disk at the backup destination, so one node's USB disk is not " +
+	"enough. To move the backup to a NAS or a bucket, run sudo limpet backup enable PLACE."
+
 // WaitsForClosedPort begins the reason of a member that does not join a k3s cluster. install.sh acts on it.
 const WaitsForClosedPort = "for its client port to be closed"
 

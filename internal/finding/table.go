@@ -103,7 +103,8 @@ var (
 	NoWritableDisks = declare("no-writable-disks", Quorum, Critical).
 			Advise("Fix the problems that are reported for these members.")
 	NoCluster = declare("no-cluster", Quorum, Critical).with(LoggedByOwner).
-			Advise("Start the other members with the same token, and check that they can reach each other.")
+			Advise("Start the other members with the same token. In a firewall, " + OpenPorts + ". " +
+			"If discovery is blocked, give each member --join with the address of another one.")
 	ImportWaits = declare("import-waits", Quorum, Critical).with(LoggedByOwner).Advise("See limpet help import.")
 	NoLeader    = declare("no-leader", Quorum, Critical).
 			Advise("A start or an election takes seconds. If this lasts, check the other members.")

@@ -82,7 +82,7 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 	if c.hasFailedToJoin(r) && !strings.HasPrefix(r.Waiting, finding.WaitsForClosedPort) {
 		c.alert("this node has not joined a cluster yet, and keeps trying. Check that the other node is running, " +
 			"that --join has its address, and that LIMPET_TOKEN matches the output of limpet token show on " +
-			"that node. To correct a setting, run install.sh again")
+			"that node. In a firewall, " + finding.OpenPorts + ". To correct a setting, run install.sh again")
 	}
 }
 
@@ -124,7 +124,8 @@ const firstCommands = `Next steps, as root:
     %[1]s get greeting                    read it
     %[1]s snapshot list                   list the automatic snapshots`
 
-// printNextSteps ends the first installation on a machine. r is empty if the member was not started.
+// printNextSteps ends the first installation on a machine, and each later run until the member is in a cluster. r is
+// empty if the member was not started.
 func (c installation) printNextSteps(r *cluster.Report) {
 	name, limpet := c.serviceName(), installer("COMMAND")
 	text, _ := os.ReadFile(cmp.Or(c.old.TokenFile, filepath.Join(c.dataDir(), "token")))
@@ -133,6 +134,10 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	ofK3s, _ := os.ReadFile(installer("K3S_NEXT")) // only a brief limpet k3s setup writes it
 	mayGrow := token != "" && !c.hasFailedToJoin(r)
 	needsFounders := c.old.BootstrapExpect > 1 && c.waitsToJoin(r) && r.Waiting != finding.WaitsForForming
+	if needsFounders {
+		c.info("In a firewall, %s. If only 2380 is open, add --join %s on the other nodes.",
+			finding.OpenPorts, c.joinAddress())
+	}
 	if isBrief() && mayGrow && needsFounders && len(r.Members) < c.old.BootstrapExpect {
 		_, _ = c.out.Write(ofK3s)
 		c.printNextBoard(r, token)
@@ -149,7 +154,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 		_, _ = c.out.Write(ofK3s)
 	case isBrief() && installer("STARTED") != "":
 		c.info("Next, check this node:\n    %s%s doctor", installer("SUDO"), limpet)
-	case installer("STARTED") == "":
+	case installer("STARTED") == "" && r.Waiting == "":
 		c.info("%s is installed, but was not started", name)
 		if token != "" {
 			c.info("It already has a token. To build a disk image for several clusters, install with --image")

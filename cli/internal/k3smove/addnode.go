@@ -18,6 +18,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/internal/shell"
 	"limpet/server"
 )
@@ -71,6 +72,9 @@ func addNode(c *cli.Context, _ []string) error {
 	}
 	if err != nil {
 		return err
+	}
+	if backup := b.report.Backup; backup != nil && filepath.IsAbs(backup.Place) && !c.Bool("agent") {
+		b.say("First mount the disk of %s on the new machine.\n%s", backup.Place, finding.SameBackupDisk)
 	}
 	return program.PrintResult(c, map[string]string{"command": line},
 		"Run this on %s, and keep it secret:\n%s\n", where, indented(line))

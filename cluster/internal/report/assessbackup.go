@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"limpet/internal/finding"
@@ -67,6 +68,9 @@ func (r *Report) assessShippers(cluster *BackupReport) {
 		case b.FromCluster && b.Error+b.Warning != "" && cluster.Shipping && cluster != b:
 			text := m.Name + " could not write the backup: " + cmp.Or(b.Error, b.Warning)
 			kind := finding.BackupError.Advise("If that machine reaches the destination, give its service access:")
+			if strings.HasPrefix(b.Place, "/") {
+				kind = kind.Advise(finding.SameBackupDisk + " " + kind.Remedy)
+			}
 			r.add(kind.Run(finding.EnableBackup(b.FullPlace)).About(m.Name, r.sentence(text)))
 		case b.Error != "":
 			r.add(finding.BackupError.About(m.Name, r.sentence(m.Name+" could not write the backup: "+b.Error)))
