@@ -206,3 +206,13 @@ func TestRemediesOfALocalBackup(t *testing.T) {
 	a.typeLine(enableBackup)
 	b.waitFinding("backup-current")
 }
+
+func TestRemediesOfAnEtcdFinalizer(t *testing.T) {
+	t.Parallel()
+	m := newK3sSite(t, 1).first()
+	m.typeLine(printedLine(t, m.typeLine(installWithK3s), getK3s))
+	m.waitRegistered()
+	m.Must("k3s kubectl patch node " + m.Name() +
+		` --patch '{"metadata":{"finalizers":["wrangler.cattle.io/managed-etcd-controller"]}}'`)
+	m.endFinding("k3s-waits-for-etcd", "")
+}

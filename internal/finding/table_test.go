@@ -33,6 +33,30 @@ func TestManualHasAllFindings(t *testing.T) {
 	}
 }
 
+// TestEachCommandIsAccountedFor requires for each problem a test that ends it with its command, or a reason.
+func TestEachCommandIsAccountedFor(t *testing.T) {
+	read := func(name string) string {
+		text, err := os.ReadFile("../../e2e/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	_, table, _ := strings.Cut(read("README.md"), "\n## Commands of findings\n")
+	table, _, _ = strings.Cut(table, "\n## ")
+
+	for id, r := range rows {
+		line := regexp.MustCompile("(?m)^[|].*`" + id + "`").FindString(table)
+		if line == "" && r.level != OK {
+			t.Errorf("e2e/README.md lacks %s under Commands of findings", id)
+		}
+		file := regexp.MustCompile(`install/\w+\.go`).FindString(line)
+		if file != "" && !strings.Contains(read(file), id) {
+			t.Errorf("%s does not test %s", file, id)
+		}
+	}
+}
+
 func TestSortListsCausesFirst(t *testing.T) {
 	loss, broken, full := NextLoss.New(""), DiskError.About("a", ""), LowSpace.About("a", "")
 	otherFull, later := LowSpace.About("b", ""), Finding{ID: "of-a-later-release", Level: Warning}
