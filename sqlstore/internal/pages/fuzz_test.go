@@ -63,10 +63,11 @@ func FuzzSweep(f *testing.F) {
 	copy(intact[2*smallPage+5:], intact[2*smallPage+8:][:2]) // the content begins with the cell
 	intact[len(intact)-4] = typeBlob + 4
 	f.Add(intact)
+	crc := crc32.Checksum([]byte("ab"), castagnoli)
 
 	f.Fuzz(func(t *testing.T, database []byte) {
 		file := Open(bytes.NewReader(database), int64(len(database)), smallPage)
-		_, err := file.Sweep(3, func(*Cell, int64) (uint32, error) { return crc32.Checksum([]byte("ab"), castagnoli), nil })
+		_, err := file.Sweep(3, func(*Cell, int64) (uint32, error) { return crc, nil })
 		if err != nil {
 			if bytes.Equal(database, intact) {
 				t.Error(err)

@@ -112,8 +112,8 @@ func (p treePage) isCoveredBy(spans []span) bool {
 	return end <= len(p.data) && fragments+len(p.data)-end == int(p.data[fragmentsAt])
 }
 
-// splitLast decodes all columns but the last from the beginning of a payload of this size, and returns the offset of the
-// last. It fails unless that column is a blob or NULL, and ends with the payload.
+// splitLast decodes all columns but the last from the beginning of a payload of this size, and returns the offset of
+// the last. It fails unless that column is a blob or NULL, and ends with the payload.
 func splitLast(payload []byte, size int64) (columns []driver.Value, last int64, ok bool) {
 	last, rest := varint(payload)
 	begin := int64(len(payload) - len(rest))
