@@ -79,3 +79,20 @@ func TestK3sDisasterWithOnlyTheData(t *testing.T) {
 	m.typeLine(setUpAgain)
 	s.checkSecrets("first")
 }
+
+// TestK3sDisasterByAScript restores with --yes before k3s is installed, as v0.6.0 has allowed.
+func TestK3sDisasterByAScript(t *testing.T) {
+	t.Parallel()
+	s := newK3sSite(t, 1)
+	s.install("--secrets-encryption --cluster-domain pantry.test")
+	s.makeSecret("first")
+	s.waitSafe()
+
+	s.loseCards()
+	m := s.first()
+	m.typeLine(installWithK3s)
+	checkSays(t, m.typeLine("sudo limpet restore --yes "+backupFolder+s.recoveryKeyFlag()), "--restore-from", setUpAgain)
+	m.typeLine(printedLine(t, m.typeLine(setUpAgain), getK3s))
+	s.checkSecrets("first")
+	checkSays(t, m.Must("systemctl show -p ExecStart k3s"), "pantry.test")
+}

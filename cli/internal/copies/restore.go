@@ -333,6 +333,9 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	}
 	r.result.Restored = &restored
 	r.checkK3sCertificates()
+	if err == nil && r.board != nil && r.board.lacksK3sFiles {
+		r.addK3sFiles(line, filesRev)
+	}
 	if err == nil && r.config != nil {
 		setup.WarnOfMemberSettings(c, r.config.file) // the settings are the newest, but k3s's files may be older
 	}

@@ -122,7 +122,7 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 		}
 	}
 	kept := append(d.OptionalPaths(), k3s.InstallTokenFile)
-	if r.result.KeptData != "" { // files that have survived with the data are newer than the backup
+	if r.result.KeptData != "" || r.board != nil { // the files of a present member are newer than the backup
 		kept = []string{"/"}
 	}
 	for _, root := range kept {

@@ -15,6 +15,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/serverflags"
+	"limpet/internal/member/kubeservers"
 	"limpet/internal/shell"
 )
 
@@ -60,21 +61,32 @@ func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) erro
 	if isOwn || r.old == nil || uninstall == "" {
 		return nil
 	}
-	advice := fmt.Sprintf("this backup is from another installation, and limpet restore brings only its data, "+
-		"without its settings, tokens and files.\nOn a new card, run this instead, in the directory of install.sh. "+
+	advice := fmt.Sprintf("this backup is from another installation, and limpet restore does not bring back "+
+		"limpet's settings and token.\nOn a new card, run this instead, in the directory of install.sh. "+
 		"%s.\n    %s && %s\n", change.UninstallWarning, uninstall, r.installLine())
 
 	d := k3s.Installed()
-	isForK3s := b.Config.K3s || d.HasServer()
-	isMeant := r.c.Bool("force") || r.c.Bool("yes") && !isForK3s
-	if !isMeant && d.IsOfOtherCluster(data.Bootstrap) && line.FindFile(r.c.Context, data.Accepts) != nil {
-		return fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
-			"Nothing was changed", advice)
+	if !r.c.Bool("force") && d.IsOfOtherCluster(data.Bootstrap) && line.FindFile(r.c.Context, data.Accepts) != nil {
+		if d.HasServer() || !r.c.Bool("yes") {
+			return fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
+				"Nothing was changed", advice)
+		}
+		b.lacksK3sFiles = b.Config.K3s // a script may install k3s next, so it must not be refused
 	}
 	if b.Config.Backup.Place == "" {
 		_, _ = fmt.Fprint(r.c.App.ErrWriter, "warning: ", advice)
 	}
 	return nil
+}
+
+// addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces none.
+func (r *backupRestore) addK3sFiles(line *archive.Line, rev int64) {
+	r.roots = []string{kubeservers.K3sSettingsFolder}
+	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
+	if err := r.restoreFiles(line, rev); err != nil {
+		text = "warning: the k3s files were not restored: " + err.Error()
+	}
+	_, _ = fmt.Fprintln(r.c.App.ErrWriter, text)
 }
 
 // isNewK3sCard reports whether install.sh restores a k3s server with its data.
