@@ -23,6 +23,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
+	"limpet/cluster"
 	"limpet/internal/platform"
 	"limpet/safefile"
 )
@@ -122,13 +123,28 @@ func get(ctx context.Context, prefix string, keysOnly bool, options ...clientv3.
 }
 
 // firstKey asks the member for one key with a prefix that was written at minRev or later.
-func (b *board) firstKey(ctx context.Context, prefix string, minRev int64) (*pb.RangeResponse, error) {
+func firstKey(ctx context.Context, prefix string, minRev int64) (*pb.RangeResponse, error) {
 	return get(ctx, prefix, minRev > 0, clientv3.WithLimit(1), clientv3.WithMinModRev(minRev))
 }
 
 // listKeys is the k3s.Lister of the member.
 func listKeys(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error) {
 	found, err := get(ctx, prefix, keysOnly)
+	return found.GetKvs(), err
+}
+
+// awaitRead repeats a read until the member answers it. One answer does not promise the next: the leader may change.
+func (b *board) awaitRead(ctx context.Context, prefix string, keysOnly bool) (found *pb.RangeResponse, err error) {
+	err = b.node.Await(ctx, func(*cluster.Report) error {
+		found, err = get(ctx, prefix, keysOnly)
+		return err
+	})
+	return found, err
+}
+
+// awaitKeys is listKeys with awaitRead.
+func (b *board) awaitKeys(ctx context.Context, prefix string, keysOnly bool) ([]*mvccpb.KeyValue, error) {
+	found, err := b.awaitRead(ctx, prefix, keysOnly)
 	return found.GetKvs(), err
 }
 

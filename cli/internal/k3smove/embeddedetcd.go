@@ -178,10 +178,7 @@ func (b *board) checkEtcdStands(ctx context.Context) error {
 // checkMovedData is step 4.
 func (b *board) checkMovedData(ctx context.Context) error {
 	const orLose = "To discard this server's data, run limpet k3s setup --no-import"
-	if err := b.awaitMember(ctx); err != nil {
-		return err
-	}
-	data, err := b.store.ReadData(ctx, listKeys)
+	data, err := b.store.ReadData(ctx, b.awaitKeys)
 	if err != nil {
 		return err
 	}

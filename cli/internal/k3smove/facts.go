@@ -97,7 +97,7 @@ func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
 		return from, err
 	}
 	if b.store.Uses(b.member) && !b.isWaiting() {
-		objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
+		objects, err := firstKey(ctx, b.store.Prefix(), 0)
 		switch {
 		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
 		case err != nil && b.report.Leader != "":
@@ -139,6 +139,6 @@ func (b *board) settingsFit(ctx context.Context, single bool) bool {
 
 // lacksObjects reports whether the member is known to have no objects of Kubernetes.
 func (b *board) lacksObjects(ctx context.Context) bool {
-	objects, err := b.firstKey(ctx, b.store.Prefix(), 0)
+	objects, err := firstKey(ctx, b.store.Prefix(), 0)
 	return err == nil && len(objects.Kvs) == 0
 }

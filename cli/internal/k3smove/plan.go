@@ -158,7 +158,7 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	if isFounder || datadir.InspectForRestore(dir) == nil || b.isResumed() && b.stored.Imported {
 		return nil
 	}
-	keys, err := b.firstKey(ctx, "", 0)
+	keys, err := firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
 		empty := b.node.Service.Command("stop") + " && limpet member erase --data-dir " + shell.Word(dir)
 		if b.seeksOthers() { // the emptied member would wait for them

@@ -15,7 +15,6 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
-	"limpet/cluster"
 	"limpet/server/datadir"
 )
 
@@ -108,25 +107,14 @@ func (b *board) startMember(ctx context.Context, settings map[string]string) err
 	return startAtBoot(ctx, b.node.Service.Name, true)
 }
 
-// awaitMember waits until the member answers a read.
-func (b *board) awaitMember(ctx context.Context) error {
-	return b.node.Await(ctx, func(*cluster.Report) error {
-		_, err := b.firstKey(ctx, b.store.Prefix(), 0)
-		return err
-	})
-}
-
 // readMember notes what checkObjects compares. It returns an error if k3s must not switch.
 func (b *board) readMember(ctx context.Context) error {
 	needsNoData := b.waitsForFounders() || b.isWaiting() && !b.hasK3s
 	if needsNoData && b.before.From.Kind == "" {
 		return nil
 	}
-	if err := b.awaitMember(ctx); err != nil {
-		return err
-	}
 	from := b.before.From
-	found, err := b.firstKey(ctx, b.store.Prefix()+k3s.SystemNamespace, 0)
+	found, err := b.awaitRead(ctx, b.store.Prefix()+k3s.SystemNamespace, false)
 	switch {
 	case err != nil:
 		return err
@@ -236,7 +224,7 @@ func (b *board) checkObjects(ctx context.Context) error {
 	if isReadable && !bytes.Contains(b.namespace, []byte(uid)) {
 		return errors.New("its API server has the objects of another cluster")
 	}
-	written, err := b.firstKey(ctx, b.store.Prefix(), b.revision+1)
+	written, err := firstKey(ctx, b.store.Prefix(), b.revision+1)
 	if err == nil && len(written.Kvs) == 0 {
 		return errors.New("its API server does not write to limpet")
 	}

@@ -30,10 +30,7 @@ func (b *board) readData(ctx context.Context) (k3s.Data, error) {
 	if b.isWaiting() {
 		return k3s.Data{}, nil
 	}
-	if err := b.awaitMember(ctx); err != nil {
-		return k3s.Data{}, err
-	}
-	return b.store.ReadData(ctx, listKeys)
+	return b.store.ReadData(ctx, b.awaitKeys)
 }
 
 // findToken returns the first known k3s token that opens the data, or "".

@@ -1,0 +1,60 @@
+package k3smove
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/k3s"
+	"limpet/cluster"
+)
+
+// electingMember has no keys, and fails every second read, as a new cluster does while its leader changes.
+type electingMember struct {
+	pb.UnimplementedKVServer
+	reads atomic.Int64
+}
+
+func (m *electingMember) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if m.reads.Add(1)%2 == 0 {
+		return nil, errors.New("no leader") // a real member is silent until readTimeout
+	}
+	return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}}, nil
+}
+
+func TestSetupReadsThroughElections(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	member := grpc.NewServer()
+	pb.RegisterKVServer(member, new(electingMember))
+	go func() { _ = member.Serve(listener) }() // ends with Stop
+	defer member.Stop()
+
+	node := new(change.Node)
+	node.Config.DataDir = t.TempDir()
+	file := filepath.Join(t.TempDir(), "config.yaml")
+	settings := fmt.Appendf(nil, "data-dir: %s\nlisten-client-urls: http://%s\n", node.Config.DataDir, listener.Addr())
+	if err := os.WriteFile(file, settings, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("LIMPET_CONFIG_FILE", file)
+	b := &board{node: node, member: k3s.Member{Config: &node.Config}, report: new(cluster.Report)}
+
+	if err := b.readMember(t.Context()); err != nil || b.revision != 7 {
+		t.Errorf("readMember: got revision %d and the error %v, want 7 and none", b.revision, err)
+	}
+	if _, err := b.readData(t.Context()); err != nil {
+		t.Errorf("readData: %v", err)
+	}
+}
