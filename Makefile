@@ -217,12 +217,12 @@ e2e-node: # kubeadm, a real kubelet and pods on limpet, as root; fetches them wi
 	e2e/node/fetch.sh "$(CACHE)/node"
 	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' ./node
 
-e2e-board: # write errors, power cuts and install.sh on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs for some, AT=COMMIT for another limpet
+e2e-board: # write errors, power cuts, install.sh and clusters on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs or SKIP=Cluster for some, AT=COMMIT for another limpet
 	bash .ci/packages.sh board
 	e2e/internal/board/fetch.sh "$(CACHE)/board"
 	GO="$(GO)" e2e/internal/board/build.sh "$(CACHE)/board" "$(AT)"
 	cd e2e && E2E_BOARD_FILES="$(CACHE)/board" E2E_CUTS="$(CUTS)" E2E_SEED="$(SEED)" \
-		$(GO) test -count=1 -timeout 24h -v -run '$(RUN)' ./internal/board
+		$(GO) test -count=1 -timeout 24h -v -run '$(RUN)' -skip '$(SKIP)' ./internal/board
 
 e2e-failover: # keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
 	bash .ci/packages.sh machines

@@ -140,7 +140,9 @@ part_k3s() {
 	long k3sconfig e2e/k3sconfig ./...
 }
 
-part_board() { tests board make e2e-board CUTS=70; }
+part_board() { tests board make e2e-board CUTS=70 SKIP=^TestCluster; }
+part_board-three() { tests board make e2e-board RUN=^TestCluster SKIP=Witness; }
+part_board-witness() { tests board make e2e-board RUN='^TestCluster.*Witness'; }
 
 # The files of a release. TestReproducible compiles each architecture twice, without a cache.
 

@@ -35,6 +35,9 @@ if [ "${1:-}" = board ]; then
 	need modprobe kmod
 	need cpio cpio
 	need xz xz-utils
+	need fdtput device-tree-compiler
+	need ip iproute2
+	need nft nftables
 	install_and_exit
 fi
 

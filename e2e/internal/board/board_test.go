@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -21,8 +22,9 @@ import (
 // timeout ends a wait for something that will never happen. An emulator on a busy machine is slow.
 const timeout = 15 * time.Minute
 
-// savingTime switches off self-tests and hardening of the kernel, which are slow in an emulator.
-const savingTime = "cryptomgr.notests mitigations=off init_on_alloc=0 hardened_usercopy=off norandmaps"
+// savingTime switches off self-tests and hardening of the kernel, which are slow in an emulator. With random
+// addresses, arm64 would isolate the kernel's page tables in spite of mitigations=off.
+const savingTime = "cryptomgr.notests mitigations=off init_on_alloc=0 hardened_usercopy=off norandmaps nokaslr"
 
 type processor struct{ name, qemu, cpu string }
 
@@ -32,13 +34,23 @@ var (
 	processors = []processor{armv7, arm64}
 )
 
+// command returns qemu for a machine that has only the devices in flags.
+func (p processor) command(flags ...string) *exec.Cmd {
+	bare := []string{"-machine", "virt,highmem=off", "-cpu", p.cpu, "-nodefaults", "-nic", "none", "-display", "none"}
+	return exec.Command(p.qemu, append(bare, flags...)...)
+}
+
 // board is an emulated machine. Its card is /dev/vda.
 type board struct {
 	processor processor
 	folder    string // has the image and the console's output
 	image     *os.File
 	card      *card.Card
-	agent     *guest.Client // nil before boot
+
+	// These are nil before the first boot.
+	agent     *guest.Client
+	kill      func() // ends qemu
+	awaitCard func() // waits after kill until the card has served its last request
 }
 
 // newBoard returns a board that is switched off, with an empty card.
@@ -51,14 +63,17 @@ func newBoard(t *testing.T, p processor, cardBytes int64) *board {
 	return &board{processor: p, folder: folder, image: image, card: card.New(image)}
 }
 
-// boot starts the board, which runs until the end of the test. The arguments are for testdata/init.sh.
+// boot starts a board without a network. The arguments are for testdata/init.sh.
 func (b *board) boot(t *testing.T, arguments ...string) {
+	// While the board computes, its clock counts instructions. So a busy host causes no timeouts in the member.
+	b.awaitAgent(t, b.launch(t, []string{"-m", "768M", "-icount", "shift=0"}, arguments...))
+}
+
+// launch starts qemu with further flags, and returns the agent's port. qemu runs until kill or the end of the test.
+func (b *board) launch(t *testing.T, flags []string, arguments ...string) net.Conn {
 	p := b.processor
-	cmd := exec.Command(p.qemu,
-		"-machine", "virt,highmem=off", "-cpu", p.cpu, "-m", "768M",
-		// While the board computes, its clock counts instructions. So a busy host causes no timeouts in the member.
-		"-icount", "shift=0",
-		"-nodefaults", "-nic", "none", "-display", "none", "-no-reboot", "-serial", "file:"+b.consoleFile(),
+	cmd := p.command(
+		"-no-reboot", "-serial", "file:"+b.consoleFile(),
 		"-kernel", boardFile(t, p, "vmlinuz"), "-initrd", boardFile(t, p, "initrd"),
 		"-append", "loglevel=5 panic=-1 "+savingTime+" "+strings.Join(arguments, " "),
 		"-blockdev", "driver=nbd,node-name=card,server.type=fd,server.str=3",
@@ -66,24 +81,32 @@ func (b *board) boot(t *testing.T, arguments ...string) {
 		"-device", "virtio-blk-device,drive=card,write-cache=on,werror=report,discard=off,write-zeroes=off",
 		"-chardev", "socket,id=agent,fd=4",
 		"-device", "virtio-serial-device", "-device", "virtserialport,chardev=agent")
+	cmd.Args = append(cmd.Args, flags...)
 	cardConn, agentConn := addSocket(t, cmd), addSocket(t, cmd)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
-	t.Cleanup(func() {
+	for _, file := range cmd.ExtraFiles {
+		file.Close()
+	}
+
+	var serving sync.WaitGroup
+	serving.Go(func() { // it ends with qemu, unless a cut holds a flush
+		_ = b.card.Serve(cardConn) // the board sees an error as a dead card
+		cardConn.Close()
+	})
+	b.awaitCard = serving.Wait
+	b.kill = sync.OnceFunc(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 		used := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
 		t.Logf("qemu has used %.0f s of a processor", used.Seconds())
 	})
-	for _, file := range cmd.ExtraFiles {
-		file.Close()
-	}
-	go func() { // it ends with qemu
-		_ = b.card.Serve(cardConn) // the board sees an error as a dead card
-		cardConn.Close()
-	}()
+	t.Cleanup(b.kill)
+	return agentConn
+}
 
+func (b *board) awaitAgent(t *testing.T, agentConn net.Conn) {
 	must(t, agentConn.SetDeadline(time.Now().Add(timeout)))
 	var err error
 	if b.agent, err = guest.NewClient(agentConn); err != nil {

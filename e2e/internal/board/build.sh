@@ -20,6 +20,6 @@ for processor in armv7 arm64; do
 	cp "$product/install.sh" "$base/opt"
 	install testdata/init.sh "$base/init"
 	(cd "$base" && find . | cpio --create --format newc --quiet) >"$folder/$processor/initrd"
+	cp -r "$base/opt" "$folder/$processor/debian"
+	cp testdata/agent.service "$folder/$processor/debian/etc/systemd/system"
 done
-cp -r "$folder/armv7/base/opt" "$folder/armv7/debian"
-cp testdata/agent.service "$folder/armv7/debian/etc/systemd/system"

@@ -1,8 +1,9 @@
 // Package board tests limpet on emulated ARM boards: with the kernel and the file systems of a Raspberry Pi, on a card
 // that fails writes and loses its power.
 //
-// A board is qemu-system with Debian's Linux 6.12. It has no network device. Package guest reaches it over a serial
-// port, and package card is its disk. The clients and the ledger of acknowledged writes are in the test process.
+// A board is qemu-system with Debian's Linux 6.12. Package guest reaches it over a serial port, and package card is
+// its disk. The clients and the ledger of acknowledged writes are in the test process. Only the boards of a cluster
+// have a network device, which leads to a bridge in a network namespace.
 //
 // After each fault, the member starts from a fresh mount with a cold cache. A test fails unless:
 //

@@ -4,13 +4,13 @@
 #
 #   vmlinuz  the kernel
 #   base/    a root file system with busybox, and the kernel's modules in the order of loading
-#   debian/  a root file system with systemd and the programs that install.sh calls; only for armv7
+#   debian/  a root file system with systemd and the programs that install.sh calls
 set -euo pipefail
 folder=$(realpath -m "${1:?usage: fetch.sh FOLDER}")
 # Raspberry Pi OS 12 has the same versions. The later systemd would hide a filter that lacks ARM's system calls.
 kernel_suite=trixie   # Linux 6.12
 system_suite=bookworm # systemd 252
-modules=(virtio_mmio virtio_blk virtio_console crc32c_generic crc32_generic ext4 f2fs)
+modules=(virtio_mmio virtio_blk virtio_console virtio_net 9pnet_virtio 9p crc32c_generic crc32_generic ext4 f2fs)
 debian=(base-files base-passwd coreutils dash diffutils findutils grep gzip hostname libc-bin mawk mount passwd sed
 	systemd usr-is-merged util-linux)
 
@@ -68,18 +68,27 @@ fetch_base() {
 		done
 }
 
+# fetch_debian PROCESSOR
+fetch_debian() {
+	local root=$folder/$1/debian
+	unpack "$root" '*' "${debian[@]}"
+	rm -rf "$root"/usr/share/{doc,info,locale,man} "$root"/usr/lib/*/gconv
+
+	# The scripts of the packages would do this.
+	cp "$root/usr/share/base-passwd/passwd.master" "$root/etc/passwd"
+	cp "$root/usr/share/base-passwd/group.master" "$root/etc/group"
+	ln -s mawk "$root/usr/bin/awk"
+}
+
 echo "fetching Debian for ARM into $folder"
 rm -f "$folder/fetched"
 use_suite $kernel_suite arm64
 fetch_base arm64 linux-image-arm64
 use_suite $kernel_suite armhf
 fetch_base armv7 linux-image-armmp
+use_suite $system_suite arm64
+fetch_debian arm64
 use_suite $system_suite armhf
-root=$folder/armv7/debian
-unpack "$root" '*' "${debian[@]}"
-rm -rf "$work" "$root"/usr/share/{doc,info,locale,man} "$root"/usr/lib/*/gconv
-# The scripts of the packages would do this.
-cp "$root/usr/share/base-passwd/passwd.master" "$root/etc/passwd"
-cp "$root/usr/share/base-passwd/group.master" "$root/etc/group"
-ln -s mawk "$root/usr/bin/awk"
+fetch_debian armv7
+rm -rf "$work"
 echo "$wanted" >"$folder/fetched"

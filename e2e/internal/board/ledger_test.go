@@ -45,6 +45,20 @@ func (l *ledger) notePut(key string, value []byte, rev int64) {
 	l.keys[key] = record
 }
 
+// noteDelete records an acknowledged deletion.
+func (l *ledger) noteDelete(key string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.keys, key)
+}
+
+// revision returns the revision of the newest acknowledged put of a key, or 0 if the key must not exist.
+func (l *ledger) revision(key string) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.keys[key].rev
+}
+
 // compare checks all keys of a member that has just started. From then on, they count as acknowledged.
 func (l *ledger) compare(kvs []*mvccpb.KeyValue) error {
 	l.mu.Lock()

@@ -19,6 +19,9 @@ var errWrite = errors.New("the card fails this write")
 // Card is a disk with a volatile write cache. Writes go to the image at once, and a power cut undoes some of them.
 // Its methods may be called concurrently.
 type Card struct {
+	// Speed may be set before the first call of Serve. With the zero value, the card is as fast as its image.
+	Speed Speed
+
 	image *os.File
 
 	mu        sync.Mutex // guards the fields below, and writes to the image

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"time"
 )
 
 // Numbers of the Network Block Device protocol. The server uses the "oldstyle" handshake, which is one message.
@@ -66,6 +67,8 @@ func (c *Card) Serve(conn io.ReadWriter) error {
 }
 
 func (c *Card) answer(conn io.ReadWriter, r request) error {
+	time.Sleep(c.Speed.timeFor(r))
+
 	var failure error
 	data := make([]byte, r.Length)
 	switch r.Command {

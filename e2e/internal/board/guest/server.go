@@ -1,4 +1,4 @@
-// Package guest answers: how does a test run commands and open connections on a board that has no network device?
+// Package guest answers: how does a test run commands and open connections on a board, without a network?
 //
 // Serve runs on the board, and a Client on the host. They use net/rpc over one serial port.
 package guest
