@@ -408,3 +408,27 @@ func TestNewest(t *testing.T) {
 	}
 	want(low.Name, "chose "+low.Name, high.Name+" is damaged and was skipped")
 }
+
+// On some shares, as on NFS with nolock, the part that another machine writes seems to be unlocked.
+func TestPartsOfOtherMachines(t *testing.T) {
+	dir := t.TempDir()
+	own, err := newPart(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	active := filepath.Join(dir, ".limpet-1_1.part")
+	abandoned := filepath.Join(dir, ".limpet-1_2.part")
+	yesterday := time.Now().Add(-24 * time.Hour)
+	err = errors.Join(own.Close(), os.WriteFile(active, nil, 0o600), os.WriteFile(abandoned, nil, 0o600),
+		os.Chtimes(abandoned, yesterday, yesterday))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if err := removeStaleParts(dir, partPattern); err != nil {
+		t.Fatal(err)
+	}
+	if left, err := filepath.Glob(filepath.Join(dir, "*")); len(left) != 1 || left[0] != active {
+		t.Errorf("got the files %v (%v), want only %s", left, err, active)
+	}
+}

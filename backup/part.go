@@ -3,11 +3,14 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -35,7 +38,7 @@ func newPart(dir string) (*part, error) {
 	}
 	_ = removeStaleParts(dir, partPattern) // if this fails, the space is missing, which checkSpace reports
 	for {
-		f, err := os.CreateTemp(dir, partPattern)
+		f, err := os.CreateTemp(dir, ownPartPrefix()+"*"+partSuffix)
 		if err != nil {
 			return nil, &fileutil.NotWritableError{Dir: dir, Err: safefile.WithoutPath(err)}
 		}
@@ -156,7 +159,20 @@ func CheckFile(path string) error {
 	return nil
 }
 
-// removeStaleParts removes files that match pattern and that no process has locked.
+// ownPartPrefix returns the start of the names of this machine's parts.
+func ownPartPrefix() string {
+	host, _ := os.Hostname() // machines without a name rely on the locks, as do those with the same name
+	return fmt.Sprintf(".limpet-%d_", crc32.ChecksumIEEE([]byte(host)))
+}
+
+// isWrittenElsewhere reports whether another machine may still write a part. Some shares do not pass its lock on.
+func isWrittenElsewhere(e fs.DirEntry) bool {
+	isForeign := strings.Contains(e.Name(), "_") && !strings.HasPrefix(e.Name(), ownPartPrefix())
+	info, err := e.Info()
+	return isForeign && err == nil && time.Since(info.ModTime()) < time.Hour
+}
+
+// removeStaleParts removes files that match pattern and that no process writes.
 func removeStaleParts(dir, pattern string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
@@ -168,7 +184,7 @@ func removeStaleParts(dir, pattern string) error {
 		if oerr != nil {
 			continue // it was removed meanwhile, or belongs to another user
 		}
-		if fileutil.TryLock(f) == nil {
+		if !isWrittenElsewhere(e) && fileutil.TryLock(f) == nil {
 			err = errors.Join(err, point.Remove(name))
 		}
 		err = errors.Join(err, f.Close())
