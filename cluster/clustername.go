@@ -15,10 +15,13 @@ func (l *localMember) checkClusterName(other, clusterName string) error {
 		other, clusterName, l.cfg.Name, l.cfg.ClusterName)
 }
 
-// withOwnName returns seen with the members of another cluster name among its failures.
+// withOwnName returns seen with the members of another cluster name or Service among its failures.
 func (l *localMember) withOwnName(seen descriptions) descriptions {
 	isOther := func(d *Description) bool {
 		err := l.checkClusterName(d.Name, d.ClusterName)
+		if isOutsideService(l, d) {
+			err = fmt.Errorf("%s is not a pod of the Service %s", d.Address, l.cfg.Site.Service)
+		}
 		if err != nil {
 			seen.failures = append(seen.failures, addressFailure{d.route.Address, err.Error()})
 		}

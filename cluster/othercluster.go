@@ -33,7 +33,7 @@ func (c *otherClusterCheck) run(ctx context.Context) {
 	for _, other := range c.peers.describeAddresses(ctx, c.addresses(own.Cluster)).settled {
 		hasOtherName := other.ClusterName != own.ClusterName
 		isNeighbour := hasOtherName && (c.logged || len(c.self.cfg.Join) == 0) // with --join, it is a mistake
-		if other.Cluster == own.Cluster || isNeighbour {
+		if other.Cluster == own.Cluster || isNeighbour || isOutsideService(c.self, other) {
 			continue
 		}
 		switch {

@@ -179,7 +179,8 @@ func (s *SiteCheck) neighboursAmong(skipped []discovery.Peer, seen descriptions)
 		}
 	}
 	for _, d := range seen.all() {
-		isOtherSite := d.ClusterName != s.self.cfg.ClusterName || s.isNeighbour(clusterOf(d))
+		isOtherSite := d.ClusterName != s.self.cfg.ClusterName || s.isNeighbour(clusterOf(d)) ||
+			isOutsideService(s.self, d)
 		if isOtherSite && d.Cluster != s.self.Identity().Cluster {
 			instances = append(instances, d.Instance)
 		}

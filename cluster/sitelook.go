@@ -126,7 +126,7 @@ func (s *SiteCheck) sightOf(seen descriptions) site.Sight {
 		case !d.Settled(), d.ID == s.self.cfg.Site.Itself:
 		case !s.isApart(own, d):
 			sight.AddOwn(clusterOf(d), d.Name, d.route.Address)
-		case d.ClusterName != own.ClusterName || d.Site.IsRehearsal:
+		case d.ClusterName != own.ClusterName || d.Site.IsRehearsal || isOutsideService(s.self, d):
 			sight.Gone = append(sight.Gone, site.ID(d.Cluster))
 		default:
 			sight.Others = s.addMember(sight.Others, d, own)

@@ -110,6 +110,7 @@ type Settings struct {
 	WasSole     bool   // its log names no other member
 	CommandFlag string // what a command on this machine needs to find the member, with a space before it; may be empty
 	Itself      uint64 // for a command that looks on behalf of a member: the ID of that member
+	Service     string // the member joins only pods of this Kubernetes Service; empty: any member
 	// Revision returns that of the database, or 0 until that is open. It may be nil.
 	Revision func() int64
 	// OnNeighbour is called if the member begins a cluster beside a standalone member with its token. It may be nil.

@@ -54,7 +54,7 @@ func StayAloneCommand(c *Config) string {
 
 // SiteSettings returns what follows from the settings and the token for the rules of package site.
 func (c *Start) SiteSettings() site.Settings {
-	s := site.Settings{HasBackup: c.Backup.Place != "", HasNewToken: c.NewToken}
+	s := site.Settings{HasBackup: c.Backup.Place != "", HasNewToken: c.NewToken, Service: PodService(c)}
 	s.IsInstalled = c.Service.Name != "" || HooksOf(&c.Config).IsInstalled
 	s.NoteFile, s.CommandFlag = NoteFile(&c.Config), DataDirFlag(&c.Config)
 	return s
