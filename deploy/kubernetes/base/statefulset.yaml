@@ -32,12 +32,14 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Members are spread over the nodes, or wait: two on one node would take the
-      # quorum along with it.
+      # Members are spread evenly over the nodes that they may use: two on one node
+      # would take the quorum along with it.
       topologySpreadConstraints:
       - topologyKey: kubernetes.io/hostname
         maxSkew: 1
         whenUnsatisfiable: DoNotSchedule
+        # Otherwise a pod would wait for a tainted node, such as the control plane.
+        nodeTaintsPolicy: Honor
         labelSelector:
           matchLabels: {app.kubernetes.io/name: limpet}
       - topologyKey: topology.kubernetes.io/zone
