@@ -17,13 +17,27 @@
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if .Values.token.value }}
+
+{{- /* If token.secret changes, the Secret that the pods have used so far must stay, too. */ -}}
+{{- $tokens := dict }}
+{{- range lookup "apps/v1" "StatefulSet" .Release.Namespace "limpet" | dig "spec" "template" "spec" "containers" list }}
+{{- range .env }}
+{{- with and (eq .name "LIMPET_TOKEN") (dig "valueFrom" "secretKeyRef" "name" "" .) }}
+{{- $_ := set $tokens . (include "limpet.stored" (dict "root" $ "name" . "key" "token")) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range $name, $token := set $tokens .Values.token.secret (include "limpet.token" .) }}
+{{- if $token }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ .Values.token.secret }}
+  name: {{ $name }}
   labels: {app.kubernetes.io/name: limpet}
+  # The volumes outlive the release, and need this token.
+  annotations: {helm.sh/resource-policy: keep}
 stringData:
-  token: {{ .Values.token.value | quote }}
+  token: {{ quote $token }}
+{{- end }}
 {{- end }}
