@@ -225,6 +225,8 @@ func TestBackupRefusedValues(t *testing.T) {
 		"backup.restoreIfEmpty=true,replicas=1":       "needs backup.place or backup.claim",
 		"backup.place=/mnt/nas":                       "set backup.claim",
 		"backup.place=s3://boards,backup.claim=nas":   "set one",
+		"job.restore=ab":                              "needs backup.place or backup.claim",
+		"job.restore=ab,job.recover=limpet-1":         "set one",
 	} {
 		out, err := command(t, "helm", "template", filepath.Join(deploy, "helm/limpet"), "--set="+values).CombinedOutput()
 		if err == nil || !strings.Contains(string(out), want) {
@@ -255,6 +257,30 @@ func TestWitnessValues(t *testing.T) {
 		if strings.Contains(witness, secret) {
 			t.Errorf("the witness has %s:\n%s", secret, witness)
 		}
+	}
+}
+
+// TestPodValues checks which pods get the values for scheduling. The witness must keep its own affinity.
+func TestPodValues(t *testing.T) {
+	got := render(t, "replicas=2", "witness.enabled=true", "job.restore=ab", "job.at=10m", "backup.claim=nas",
+		"priorityClassName=high", "podAnnotations.team=shop", "nodeSelector.disk=ssd", "tolerations[0].key=store",
+		"affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey=rack")
+	for want, isForWitness := range map[string]bool{
+		"priorityClassName: high\n": true, "team: shop\n": true,
+		"disk: ssd\n": false, "key: store\n": false, "topologyKey: rack\n": false,
+	} {
+		pods := map[string]bool{"StatefulSet limpet": true, "Job limpet": true}
+		pods["StatefulSet limpet-witness"] = isForWitness
+		for name, isWanted := range pods {
+			if text := toYAML(t, got[name]); strings.Contains(text, want) != isWanted {
+				t.Errorf("%q is wanted in %s: %v, got\n%s", want, name, isWanted, text)
+			}
+		}
+	}
+
+	const restore = "[limpet restore --cluster ab --at 10m]"
+	if command := fmt.Sprint(memberContainer(got["Job limpet"])["command"]); command != restore {
+		t.Errorf("the Job runs %s, want %s", command, restore)
 	}
 }
 

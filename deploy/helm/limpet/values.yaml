@@ -18,7 +18,10 @@ token:
   # Secret that has the cluster's token under the key token.
   secret: limpet-token
   # A token, for which the chart makes that Secret; empty: it is there already.
+  # Once the Secret exists, it keeps its token, also after helm uninstall.
   value: ""
+  # The old token, if value is to replace it. See "A new token" in docs/kubernetes.md.
+  replaces: ""
 
 # One more vote for 2 or 4 members, on a node of its own. See "Two members and a witness" in docs/kubernetes.md.
 witness:
@@ -45,7 +48,7 @@ backup:
   publicKey: ""
   # A member with an empty volume restores from the backup. Only for replicas: 1.
   restoreIfEmpty: false
-  # Secret that has the recovery key under the key recovery-key. Needed for restoreIfEmpty with publicKey.
+  # Secret that has the recovery key under the key recovery-key. With publicKey, a restore needs it.
   recoveryKeySecret: limpet-recovery-key
 
 # The store of backup.place. With a bucket, the leader uploads its snapshots there.
@@ -64,3 +67,21 @@ s3:
 
 # Requests and limits of each member; empty: those of deploy/kubernetes.
 resources: {}
+
+# Where members may run, as in a pod's spec. The witness has its own values.
+nodeSelector: {}
+tolerations: []
+affinity: {}
+
+# For the pods of members and witness.
+priorityClassName: ""
+podAnnotations: {}
+
+# A Job for stopped members; only for helm template. See "Restore all pods" and "Recover a lost quorum" in docs/kubernetes.md.
+job:
+  # ID of the cluster in the backup, which the Job restores to a new volume of limpet-0.
+  restore: ""
+  # The time to restore, such as 2026-12-18T14:03:00Z; empty: the newest state.
+  at: ""
+  # Name of the pod whose data becomes a new cluster.
+  recover: ""

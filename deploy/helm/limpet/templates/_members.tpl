@@ -9,6 +9,12 @@
 {{- if $values.resources }}
 {{- $_ := set $container "resources" $values.resources }}
 {{- end }}
+{{- include "limpet.pod" (dict "template" .set.spec.template "values" $values) }}
+{{- range $field := list "nodeSelector" "tolerations" "affinity" }}
+{{- with index $values $field }}
+{{- $_ := set $pod $field . }}
+{{- end }}
+{{- end }}
 
 {{- /* Variables that the overlays change are read from there. */ -}}
 {{- if eq $replicas 1 }}
@@ -84,7 +90,7 @@
 {{- end }}
 {{- if $backup.restoreIfEmpty }}
 {{- if ne .replicas 1 }}
-{{- fail "backup.restoreIfEmpty needs replicas=1: one of several members gets its data from the others" }}
+{{- fail "backup.restoreIfEmpty needs replicas=1: one of several members gets its data from the others. If all have lost it, see limpet help kubernetes/restore-all-pods" }}
 {{- end }}
 {{- $env = append $env (dict "name" "LIMPET_RESTORE_IF_EMPTY" "value" "true") }}
 {{- if $backup.publicKey }}
@@ -95,6 +101,16 @@
 {{- $_ := set .container "startupProbe" (dict "httpGet" .container.livenessProbe.httpGet "periodSeconds" 5 "timeoutSeconds" 5 "failureThreshold" 17280) }}
 {{- end }}
 {{- include "limpet.variables" (dict "container" .container "env" $env) }}
+{{- end }}
+
+{{- /* limpet.pod puts the .values that members and witness share into the pod .template, and prints nothing. */ -}}
+{{- define "limpet.pod" }}
+{{- with .values.priorityClassName }}
+{{- $_ := set $.template.spec "priorityClassName" . }}
+{{- end }}
+{{- with .values.podAnnotations }}
+{{- $_ := set $.template.metadata "annotations" . }}
+{{- end }}
 {{- end }}
 
 {{- /* limpet.image prints the image of all pods. */ -}}

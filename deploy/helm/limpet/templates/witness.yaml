@@ -13,6 +13,7 @@
 {{- $pod := $object.spec.template.spec }}
 {{- $_ := set (first $pod.containers) "image" (include "limpet.image" $) }}
 {{- $_ := set (first $pod.volumes).secret "secretName" $witness.secret }}
+{{- include "limpet.pod" (dict "template" $object.spec.template "values" $.Values) }}
 {{- with $witness.nodeSelector }}
 {{- $_ := set $pod "nodeSelector" . }}
 {{- end }}
@@ -26,7 +27,7 @@
 ---
 {{ toYaml $object }}
 {{- end }}
-{{- if $witness.invite }}
+{{- with or $witness.invite (include "limpet.stored" (dict "root" . "name" $witness.secret "key" "invite")) }}
 ---
 apiVersion: v1
 kind: Secret
@@ -34,6 +35,6 @@ metadata:
   name: {{ $witness.secret }}
   labels: {app.kubernetes.io/name: limpet-witness}
 stringData:
-  invite: {{ $witness.invite | quote }}
+  invite: {{ quote . }}
 {{- end }}
 {{- end }}
