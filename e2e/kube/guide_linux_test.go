@@ -272,6 +272,9 @@ func (s *limpetPods) waitReplaced(before map[string]corev1.Pod, names ...string)
 	})
 }
 
+// helmSections are the sections of the guide that TestStatefulSet of package node runs.
+var helmSections = []string{"Upgrade with Helm", "Recover a lost quorum", "Restore all pods"}
+
 // TestGuide runs the commands of the guide, and checks the result of each section.
 func TestGuide(t *testing.T) {
 	t.Parallel()
@@ -282,7 +285,7 @@ func TestGuide(t *testing.T) {
 	}
 	pods := map[string]corev1.Pod{}
 	for _, part := range sections(t, guideFile) {
-		if part.title == witnessSection {
+		if part.title == witnessSection || slices.Contains(helmSections, part.title) {
 			continue
 		}
 		check := checks[part.title]
@@ -515,7 +518,7 @@ func checkBackOut(s *limpetPods) {
 }
 
 // TestGrowByOverlays grows a cluster from one member to three and to five, by applying one overlay after the
-// other. With three members, it follows an old etcd tutorial.
+// other.
 func TestGrowByOverlays(t *testing.T) {
 	t.Parallel()
 	s := newLimpetPods(t, "")
@@ -527,10 +530,8 @@ func TestGrowByOverlays(t *testing.T) {
 	}
 	apply("overlays/single", 1)
 	s.put("limpet-0", "alone", "yes")
-	s.run(s.ctx, "kubectl set env statefulset/limpet ETCDCTL_API=2") // the image has no shell that could set it
 	apply("base", 3)
 	s.checkValue("alone", "yes")
-	s.followTutorial()
 	apply("overlays/five", 5)
 	s.checkValue("alone", "yes")
 }

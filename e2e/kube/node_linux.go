@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -45,8 +44,6 @@ type node struct {
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-
-	isCordoned atomic.Bool // new Pods stay pending
 }
 
 // startNode registers the node and starts to run the namespace's Pods.
@@ -232,9 +229,6 @@ func hasClaims(p *corev1.Pod, claims map[string]string) bool {
 
 // bind assigns a Pod to the node, as a scheduler does.
 func (n *node) bind(ctx context.Context, p *corev1.Pod) error {
-	if n.isCordoned.Load() {
-		return nil
-	}
 	err := n.c.Client.CoreV1().Pods(p.Namespace).Bind(ctx, &corev1.Binding{
 		ObjectMeta: metav1.ObjectMeta{Name: p.Name, Namespace: p.Namespace, UID: p.UID},
 		Target:     corev1.ObjectReference{Kind: "Node", Name: n.name()},

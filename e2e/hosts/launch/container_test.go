@@ -31,10 +31,9 @@ const waitTimeout = 60 * time.Second
 // pod, or for a machine.
 type container struct {
 	*hosts.Process
-	t      *testing.T
-	host   *hosts.Host
-	root   string
-	chroot string // path of that program
+	t    *testing.T
+	host *hosts.Host
+	root string
 }
 
 // newContainer prepares a container, which start starts.
@@ -54,7 +53,7 @@ func newContainer(t *testing.T, name string, host *hosts.Host, env ...string) *c
 			t.Error(err)
 		}
 	})
-	c := &container{Process: host.NewProcess(name, chroot), t: t, host: host, root: root, chroot: chroot}
+	c := &container{Process: host.NewProcess(name, chroot), t: t, host: host, root: root}
 	// The process is made after the cleanup of its folder is registered, so the process ends before the folder is removed.
 	c.Env = append(env, "PATH=/usr/local/bin:/usr/bin")
 	program, err := os.ReadFile(proc.Binary(t, proc.Limpet))

@@ -43,8 +43,7 @@ type containerSpec struct {
 	Env           []struct {
 		Name, Value string
 		ValueFrom   struct {
-			FieldRef     struct{ FieldPath string }
-			SecretKeyRef struct{ Name, Key string }
+			FieldRef struct{ FieldPath string }
 		}
 	}
 	Ports []struct {
@@ -73,14 +72,8 @@ func readTestdata(t *testing.T, file string) string {
 // objects returns the objects in a manifest.
 func objects(t *testing.T, file string) []object {
 	t.Helper()
-	return parseObjects(t, file, readTestdata(t, file))
-}
-
-// parseObjects returns the objects in text. file is for error messages.
-func parseObjects(t *testing.T, file, text string) []object {
-	t.Helper()
 	var out []object
-	for _, doc := range strings.Split(text, "\n---\n") {
+	for _, doc := range strings.Split(readTestdata(t, file), "\n---\n") {
 		var o object
 		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
 			t.Fatalf("%s: %v", file, err)
