@@ -50,7 +50,7 @@ var notRun = map[string]string{
 	"install.md curl -sSfLO " + release + "limpet-oci.tar": "" +
 		"there is no Docker; e2e/release takes the image with buildah, and runs it",
 	"install.md helm install store " + release + "limpet-chart.tgz --namespace limpet --create-namespace \\": "" +
-		"e2e/helm renders the chart, and e2e/kube runs what it is made of",
+		"TestStatefulSet in e2e/node types it, with a local chart and image",
 }
 
 // testedElsewhere has the documents whose commands a test in another package runs.
@@ -61,7 +61,8 @@ var testedElsewhere = map[string]string{
 	"k3s-move.md":   "TestK3sMovesFromEtcd in e2e/install",
 	"tutorial.md":   "TestTutorial and TestFailoverOfAddress in e2e/install",
 	"patroni.md":    "TestFailoverOfPatroni in e2e/install",
-	"kubernetes.md": "TestGuide in e2e/kube",
+	"kubernetes.md": "TestGuide in e2e/kube and TestStatefulSet in e2e/node",
+	"kubeadm.md":    "TestJoinAndReset in e2e/node",
 	"operations.md": "TestOperations in e2e/install",
 	"upgrade.md":    "TestUpgradeSlowAndFull in e2e/install",
 	"disk-full.md":  "TestUpgradeSlowAndFull in e2e/install",
