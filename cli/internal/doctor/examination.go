@@ -103,6 +103,7 @@ func (e *examination) add(kind finding.Kind, text string) {
 }
 
 func (e *examination) result() Result {
+	adviseForPod(e.findings)
 	e.findings.Sort()
 	r := Result{Level: e.findings.Level(), Verdict: e.findings.Verdict(), Findings: e.findings}
 	switch {
