@@ -215,7 +215,7 @@ e2e-kube: # kube-apiserver and kube-controller-manager on limpet
 
 e2e-node: # kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
 	e2e/node/fetch.sh "$(CACHE)/node"
-	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' ./node
+	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' -skip '$(SKIP)' ./node
 
 e2e-board: # write errors, power cuts, install.sh and clusters on emulated ARM boards, as root: CUTS=N, SEED=N, RUN=PowerCuts/armv7/f2fs or SKIP=Cluster for some, AT=COMMIT for another limpet
 	bash .ci/packages.sh board

@@ -78,7 +78,6 @@ part_hosts() {
 	local traefik=$PWD/.cache/traefik # Debian has no package of it
 	[ -x "$traefik/bin/traefik" ] ||
 		must traefik micromamba create --quiet --yes --prefix "$traefik" --override-channels --channel conda-forge traefik
-	build_programs helm
 	# shellcheck disable=SC2046 # one word for each package
 	PATH=$PATH:$traefik/bin long hosts e2e -p 1 -parallel 2 $(go list -C e2e ./hosts/... | grep -v '/scenario$')
 }
@@ -118,11 +117,13 @@ part_console() {
 	tests browser make e2e-browser
 }
 
-part_node() {
+kubelets() {
 	must lists apt-get update -qq
 	build_programs helm
-	tests node make e2e-node
+	tests node make e2e-node "$@"
 }
+part_node() { kubelets SKIP=TestStatefulSet; }
+part_pods() { kubelets RUN=TestStatefulSet; }
 
 # Booted machines.
 

@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
-# board.sh TOOLS WORK LIMPET ADDRESS: the first process of a board, which board_test.go starts in new namespaces.
+# board.sh TOOLS WORK LIMPET ADDRESS NAME PODS [RELEASED]: the first process of a board, which board_test.go starts in
+# new namespaces. PODS is the subnet of its pods, and RELEASED an earlier limpet.
 # It hides the machine, starts containerd, builds all images, and then keeps a kubelet running, as systemd would.
 # TOOLS is the folder of fetch.sh. All that the board writes is in WORK, or in memory.
 set -euo pipefail
-tools=$1 work=$2 limpet=$3 address=$4
+tools=$1 work=$2 limpet=$3 address=$4 node=$5 pods=$6 released=${7:-}
 if [ $$ != 1 ]; then
 	echo 'This script would change the machine. Run make e2e-node.' >&2
 	exit 1
 fi
 
 hide_machine() {
-	hostname board
+	hostname "$node"
 	mount -t sysfs none /sys
 	mount -t cgroup2 none /sys/fs/cgroup
 	mount -t tmpfs none /run
@@ -24,8 +25,8 @@ hide_machine() {
 	done
 	rm -rf /etc/{resolv.conf,hosts,machine-id,kubernetes,cni}
 	touch /etc/resolv.conf
-	printf '127.0.0.1 localhost\n%s board\n' "$address" >/etc/hosts
-	printf '%032d\n' 1 >/etc/machine-id
+	printf '127.0.0.1 localhost\n%s %s\n' "$address" "$node" >/etc/hosts
+	printf '%032d\n' "${address##*.}" >/etc/machine-id
 	# The kubelet would set these for the whole machine, and read the machine's kernel log. It gets files in their place.
 	for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1 \
 		kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
@@ -41,8 +42,8 @@ hide_machine() {
 start_containerd() {
 	mkdir -p /etc/cni/net.d
 	cat >/etc/cni/net.d/10-pods.conflist <<-END
-		{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "pods", "isGateway": true,
-		  "ipam": {"type": "host-local", "subnet": "198.51.100.0/24"}}]}
+		{"cniVersion": "0.4.0", "name": "pods", "plugins": [{"type": "bridge", "bridge": "pods", "isDefaultGateway": true,
+		  "ipam": {"type": "host-local", "subnet": "$pods"}}]}
 	END
 	cat >/run/containerd.toml <<-END
 		version = 2
@@ -93,13 +94,15 @@ version=$(kubeadm version -o short | grep -o '^v[0-9.]*')
 image pause:1 '["sh", "-c", "trap exit TERM; sleep 999999 & wait"]' "$tools/bin/busybox" sh sleep
 image busybox:1 '["sh"]' "$tools/bin/busybox" sh httpd wget
 image etcd:3.6.5-0 '["etcd"]' "$limpet" etcd etcdctl # kubeadm chooses etcd's flags by the tag
+ctr --namespace k8s.io images tag localhost/etcd:3.6.5-0 localhost/limpet:new >/dev/null
+[ -z "$released" ] || image limpet:released '[]' "$released" etcdctl
 for part in kube-apiserver kube-controller-manager kube-scheduler; do
 	image "$part:$version" '[]' "$tools/bin/$part"
 done
 echo "the board is ready for Kubernetes $version"
 
 while sleep 1; do
-	[ -e /var/lib/kubelet/config.yaml ] || continue # kubeadm init writes it
+	[ -e /var/lib/kubelet/config.yaml ] || continue # kubeadm writes it
 	kubelet --config /var/lib/kubelet/config.yaml --kubeconfig /etc/kubernetes/kubelet.conf --node-ip "$address" \
-		>>/var/log/kubelet.log 2>&1 || true
+		--bootstrap-kubeconfig /etc/kubernetes/bootstrap-kubelet.conf >>/var/log/kubelet.log 2>&1 || true
 done

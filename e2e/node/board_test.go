@@ -49,24 +49,26 @@ func toolsFolder(t *testing.T) string {
 
 var readyLine = regexp.MustCompile(`the board is ready for Kubernetes (\S+)\n`)
 
-// startBoard makes host a board, and returns when kubeadm can run on it. The board ends with the test.
-func startBoard(t *testing.T, tools string, host *hosts.Host) *board {
+// startBoard makes host a board, and returns when kubeadm can run on it. The board ends with the test. The path
+// of a released limpet may follow, for the image limpet:released.
+func startBoard(t *testing.T, tools string, host *hosts.Host, released ...string) *board {
 	t.Helper()
 	b := &board{t: t, host: host, work: t.TempDir()}
 	b.env = []string{
-		"PATH=" + tools + "/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"PATH=" + tools + "/bin:" + b.work + "/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"KUBECONFIG=/etc/kubernetes/admin.conf",
 		"HOME=" + b.work,
 	}
 	limpet := proc.Binary(t, proc.Limpet)
-	group := newControlGroup(t)
+	group := newControlGroup(t, host.Name())
 	process := proc.NewProcess(t, "the board", "/bin/sh")
 	t.Cleanup(b.checkLogs)
 
 	args := []string{"-c", `echo $$ >"$0/cgroup.procs" && exec env -i "$@"`, group}
 	args = append(args, b.env...)
 	args = append(args, "unshare", "--mount", "--uts", "--ipc", "--cgroup", "--pid", "--kill-child", "--mount-proc",
-		"bash", "board.sh", tools, b.work, limpet, host.IP().String())
+		"bash", "board.sh", tools, b.work, limpet, host.IP().String(), host.Name(), podSubnet(host))
+	args = append(args, released...)
 	must(t, host.Do(func() error {
 		process.Launch(args...)
 		return nil
@@ -90,7 +92,7 @@ func startBoard(t *testing.T, tools string, host *hosts.Host) *board {
 
 // newControlGroup creates a group of cgroup v2 below that of this process, and returns its folder. When the test
 // ends, the group is removed with all groups below it.
-func newControlGroup(t *testing.T) string {
+func newControlGroup(t *testing.T, name string) string {
 	t.Helper()
 	root := "/sys/fs/cgroup/unified" // beside the hierarchies of v1
 	if _, err := os.Stat(root); err != nil {
@@ -99,7 +101,7 @@ func newControlGroup(t *testing.T) string {
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	must(t, err)
 	_, own, _ := strings.Cut("\n"+string(groups), "\n0::")
-	group := filepath.Join(root, strings.TrimSpace(own), "limpet-node-"+strconv.Itoa(os.Getpid()))
+	group := filepath.Join(root, strings.TrimSpace(own), "limpet-node-"+strconv.Itoa(os.Getpid())+"-"+name)
 	must(t, os.Mkdir(group, 0o755))
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -204,7 +206,7 @@ func (b *board) checkLogs() {
 		b.t.Log("set E2E_KEEP to a folder to keep the logs of the kubelet and the pods")
 		return
 	}
-	keep = filepath.Join(keep, fmt.Sprintf("%s-%d", b.t.Name(), os.Getpid()))
+	keep = filepath.Join(keep, fmt.Sprintf("%s-%d-%s", b.t.Name(), os.Getpid(), b.host.Name()))
 	must(b.t, proc.CopyDir(keep, b.logFolder()))
 	b.t.Logf("the logs were copied to %s", keep)
 }

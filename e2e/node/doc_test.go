@@ -14,7 +14,8 @@
 //  4. All images are built from files. A test fails if an image is pulled.
 //  5. All processes of a board end with its first one, and that ends with the test process.
 //
-// There is no kube-proxy and no DNS: a Service has endpoints, but its address does not answer.
+// There is no kube-proxy: a Service has endpoints, but its own address does not answer. NetworkPolicies are not
+// enforced; the simulated node of package kube tests those. Only TestStatefulSet has DNS.
 //
 // Run the tests with make e2e-node. It calls fetch.sh, which says what this machine lacks, and passes that script's
 // folder as E2E_NODE_TOOLS. Without that variable, the tests are skipped. E2E_KEEP names a folder for the logs of

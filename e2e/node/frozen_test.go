@@ -146,8 +146,8 @@ func (b *board) stability() string {
 		}
 		lines = append(lines, fmt.Sprintf("%s is process %v", name, ids))
 	}
-	ready := b.run(readyCondition("status")...)
-	since := b.run(readyCondition("lastTransitionTime")...)
+	ready := b.run(b.readyCondition("status")...)
+	since := b.run(b.readyCondition("lastTransitionTime")...)
 	lines = append(lines, "the node's condition Ready is "+ready+" since "+since)
 	counters := leaseUpdates.FindAllString(b.run("kubectl", "get", "--raw", "/metrics"), -1)
 	if len(counters) == 0 {

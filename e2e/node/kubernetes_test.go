@@ -32,19 +32,21 @@ func etcdSettings(t *testing.T, kind string) string {
 
 const replicas = 3 // of testdata/web.yaml
 
-// initKubernetes runs kubeadm init, and waits until the node is ready.
-func (b *board) initKubernetes(etcdKind string) {
+// initKubernetes runs kubeadm init, and waits until the node is ready. Changes are pairs of texts for
+// testdata/kubeadm.yaml.
+func (b *board) initKubernetes(etcdKind string, changes ...string) {
 	b.t.Helper()
 	etcd := etcdSettings(b.t, etcdKind)
-	config := b.fill("kubeadm.yaml", "$ADDRESS", b.host.IP().String(), "$VERSION", b.version, "$ETCD", etcd)
+	changes = append(changes, "$ADDRESS", b.host.IP().String(), "$VERSION", b.version, "$ETCD", etcd)
+	config := b.fill("kubeadm.yaml", changes...)
 	b.run("kubeadm", "init", "--config", config, "--skip-token-print")
-	b.eventually("the node is ready", func() error { return b.expect("True", readyCondition("status")...) })
+	b.eventually("the node is ready", func() error { return b.expect("True", b.readyCondition("status")...) })
 }
 
 // readyCondition returns the command that prints a field of the node's condition Ready.
-func readyCondition(field string) []string {
+func (b *board) readyCondition(field string) []string {
 	query := `jsonpath={.status.conditions[?(@.type=="Ready")].` + field + "}"
-	return []string{"kubectl", "get", "node", "board", "--output", query}
+	return []string{"kubectl", "get", "node", b.host.Name(), "--output", query}
 }
 
 // rollOut creates or changes the Deployment name, whose pods then answer with word. It returns when all are ready.

@@ -12,6 +12,7 @@ timeouts: {kubernetesAPICall: 4m}
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: $VERSION
+controlPlaneEndpoint: $ADDRESS:6443
 imageRepository: localhost
 encryptionAlgorithm: ECDSA-P256
 networking: {serviceSubnet: 203.0.113.0/24}
@@ -22,6 +23,7 @@ apiServer:
 # The kubelet leaves the machine's control groups, kernel settings, firewall and disk space alone.
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
+clusterDNS: [$ADDRESS] # see startDNS
 cgroupDriver: cgroupfs
 cgroupsPerQOS: false
 enforceNodeAllocatable: [none]
