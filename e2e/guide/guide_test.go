@@ -227,7 +227,8 @@ func takesArguments(reference, name string) bool {
 
 // foreignFlags are flags of other programs that guides mention.
 var foreignFlags = []string{
-	"etcd-prefix", // of kube-apiserver
+	"etcd-prefix", "etcd-servers", // of kube-apiserver
+	"reset-then-reuse-values", "force-conflicts", // of Helm
 	"keep-data", "delete-snapshots", "cluster-init", "no-block", "allow-unsigned-rpm", "restore-from",
 	"restore-at", "restore-revision", "restore-cluster", "restore-member", "witness", "set", "image",
 	"disable-agent", "datastore-", "secrets-encryption", "resolv-conf", "default-local-storage-path", "cluster-cidr",
