@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -170,12 +171,18 @@ func decodeCell(c *pages.Cell, hasChecksums bool) (row storedRow, hasHead bool, 
 
 // takeIntactRows sets rows if a sweep finds them intact, and reports whether it did.
 func (r *Remains) takeIntactRows(f *pages.File) bool {
-	if !r.hasChecksums || !r.hasPosition {
+	first, _ := storedSchemaVersion(*f)
+	if !r.hasChecksums || !r.hasPosition || first == nil {
 		return false
 	}
 
+	// SQLite refuses pages beyond the count in the header, also if the file has them.
+	const countOffset = 28
+	counted := *f
+	counted.Count = min(f.Count, binary.BigEndian.Uint32(first[countOffset:]))
+
 	var found []foundRow
-	count, err := sweepRows(*f, r.at, func(row storedRow, place pages.Place, valueBytes int64) {
+	count, err := sweepRows(counted, r.at, func(row storedRow, place pages.Place, valueBytes int64) {
 		found = append(found, foundRow{
 			id: row.ID, key: strings.Clone(row.Key), lease: row.Lease, time: row.time, checksum: row.checksum,
 			bytes: row.size() + valueBytes, file: f, place: place, hasChecksum: true, isTombstone: row.Tombstone(),

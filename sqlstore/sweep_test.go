@@ -3,6 +3,7 @@ package sqlstore
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -109,6 +110,39 @@ func TestSweepReadsInOrder(t *testing.T) {
 	// Long keys and values of 4200 bytes need second reads. They are a quarter of these rows.
 	if _, err := sweepRows(f, remains.at, func(storedRow, pages.Place, int64) {}); err != nil || jumps > f.Count/3 {
 		t.Errorf("got %d jumps in %d pages, and %v", jumps, f.Count, err)
+	}
+}
+
+// A leaf has moved to a new page at the end, but the card has kept the old first page. So the counts still add up.
+func TestSweepFindsAStaleHeader(t *testing.T) {
+	s := newStore(t, Config{})
+	for n := range 10 {
+		put(s, fmt.Sprint(n), strings.Repeat("v", 1000))
+	}
+	var buffer bytes.Buffer
+	if err := s.Image(t.Context(), func(int64) error { return nil }, &buffer); err != nil {
+		t.Fatal(err)
+	}
+
+	const rightChildAt = (revisionsRoot-1)*pageSize + 8
+	image := buffer.Bytes()
+	leaf := int(binary.BigEndian.Uint32(image[rightChildAt:]))
+	image = append(image, image[(leaf-1)*pageSize:][:pageSize]...)
+	moved := len(image) / pageSize
+	binary.BigEndian.PutUint32(image[rightChildAt:], uint32(moved))
+	mapEntry := func(page int) []byte { return image[pageSize+5*(page-3):][:5] }
+	copy(mapEntry(moved), mapEntry(leaf))
+
+	file := filepath.Join(t.TempDir(), "image")
+	if isProven(t, file, image, "a stale header") {
+		t.Error("the file was proven")
+	}
+	remains, err := ReadRemains(t.Context(), file, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := remains.Close(); err != nil || len(remains.Damage) == 0 {
+		t.Errorf("the remains have no damage (%v)", err)
 	}
 }
 
