@@ -88,10 +88,24 @@ func TestK3sDisasterByAScript(t *testing.T) {
 	s.makeSecret("first")
 	s.waitSafe()
 
+	refusal := s.first().typeRefused("sh install.sh --restore-from " + backupFolder + s.recoveryKeyFlag())
+	if strings.Contains(refusal, "k3s-uninstall.sh") {
+		t.Error("a working server is told to uninstall k3s")
+	}
+
 	s.loseCards()
 	m := s.first()
 	m.typeLine(installWithK3s)
-	checkSays(t, m.typeLine("sudo limpet restore --yes "+backupFolder+s.recoveryKeyFlag()), "--restore-from", setUpAgain)
+
+	// The printed line must not delete the key that it needs.
+	m.typeLine("set --" + s.recoveryKeyFlag() + `; cp "$2" /etc/limpet/key`)
+	refusal = m.typeRefused("sudo limpet restore " + backupFolder + " --recovery-key-file /etc/limpet/key")
+	m.typeRefused(printedLine(t, refusal, "install.sh"))
+	m.Must("test -e /etc/limpet/key")
+
+	screen := m.typeLine("sudo limpet restore --yes " + backupFolder + s.recoveryKeyFlag())
+	checkSays(t, screen, "--restore-from", setUpAgain)
+	m.Must("cmp /etc/rancher/k3s/limpet-token /var/lib/rancher/k3s/server/token")
 	m.typeLine(printedLine(t, m.typeLine(setUpAgain), getK3s))
 	s.checkSecrets("first")
 	checkSays(t, m.Must("systemctl show -p ExecStart k3s"), "pantry.test")

@@ -129,6 +129,18 @@ func (c installation) checkIdentity() error {
 	return nil
 }
 
+// replaceAdvice says how a backup can replace the member's data. A member that has a backup is not on a new card, so
+// it must not be told to uninstall k3s.
+func (c installation) replaceAdvice() string {
+	const inPlace = "To replace the data of a working node, run sudo limpet restore"
+	script := c.serviceName() + "-uninstall.sh"
+	if c.old.Backup.Place != "" {
+		return inPlace + ". To replace its settings too, run " + script + " first"
+	}
+	return fmt.Sprintf("%s.\nOnly on a new card, uninstall as below, and repeat this command. %s.\n    %s",
+		inPlace, UninstallWarning, cmp.Or(c.Service.UninstallLine(&c.old), script))
+}
+
 // checkRestore refuses a restore whose disk is missing, or that would replace data. An interrupted one can be repeated.
 func (c installation) checkRestore() error {
 	from := installer("RESTORE_FROM")
@@ -140,9 +152,8 @@ func (c installation) checkRestore() error {
 		hasOutlivedSystem := c.Service == nil && id.InCluster() && !id.Fresh // limpet restore keeps such data
 		if from != "" && hasMember(dir) && !id.Restoring && !hasOutlivedSystem {
 			return fmt.Errorf("%s contains a member's data. To keep the data, omit --restore-from. To restore only "+
-				"settings and files, first run %s-uninstall.sh --keep-data.\n"+
-				"On a new card, uninstall as below, and repeat this command. %s.\n    %s", dir, c.serviceName(),
-				UninstallWarning, cmp.Or(c.Service.UninstallLine(), c.serviceName()+"-uninstall.sh"))
+				"settings and files, first run %s-uninstall.sh --keep-data.\n%s",
+				dir, c.serviceName(), c.replaceAdvice())
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
 	"limpet/safefile"
+	"limpet/server"
 	"limpet/systemd"
 )
 
@@ -161,22 +162,23 @@ func putFile(path, text string) error {
 	return safefile.WriteFor(path, []byte(text), mode, nil)
 }
 
-// UninstallLine returns the commands that remove the member and a k3s server, with their data. It returns "" for a
+// UninstallLine returns the commands that remove a member and the k3s server that uses it. It returns "" for a
 // service that install.sh has not installed. s may be nil.
-func (s *Service) UninstallLine() string {
+func (s *Service) UninstallLine(member *server.Config) string {
 	if s == nil {
 		return ""
 	}
 	script := filepath.Join(filepath.Dir(s.Bin), s.Name+"-uninstall.sh")
+	d := k3s.Installed()
 	switch {
 	case s.isPackaged, !exists(script):
 		return ""
-	case s.Name == "limpet" && k3s.Installed().HasServer():
+	case s.Name == "limpet" && d.HasServer() && d.Uses(k3s.Member{Config: member}):
 		return "k3s-uninstall.sh && " + script
 	}
 	return script
 }
 
 // UninstallWarning says what the UninstallLine costs.
-const UninstallWarning = "That deletes the present data of limpet and of k3s, with its local volumes, and the " +
-	"drop-ins of limpet's service, such as a memory limit"
+const UninstallWarning = "That deletes the present data of limpet and of a k3s that uses it, with its volumes, " +
+	"and the drop-ins of limpet's service, such as a memory limit. It needs a terminal"

@@ -333,7 +333,7 @@ func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
 	}
 	r.result.Restored = &restored
 	r.checkK3sCertificates()
-	if err == nil && r.board != nil && r.board.lacksK3sFiles {
+	if err == nil && r.board != nil && r.board.missingK3sToken != nil {
 		r.addK3sFiles(line, filesRev)
 	}
 	if err == nil && r.config != nil {

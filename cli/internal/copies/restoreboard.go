@@ -35,8 +35,8 @@ type board struct {
 	peers   []string // addresses of the other members
 	origin  site.Origin
 
-	k3sKeys       k3s.Keys // that the new data needs
-	lacksK3sFiles bool     // k3s is not installed yet, and could not start on the new data
+	k3sKeys         k3s.Keys // that the new data needs
+	missingK3sToken []byte   // set if k3s is not installed yet, and could not start on the new data
 }
 
 // findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags

@@ -3,8 +3,10 @@ package copies
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -22,14 +24,15 @@ import (
 // A new card has one path of recovery: install.sh --restore-from. This file leads to it from limpet restore, and
 // clears it of what an earlier installation has left.
 
+// keyCopy is the file in which the user is asked to save the recovery key.
+const keyCopy = "recovery.key"
+
 // installLine returns the command that does this restore on a new card. It omits secrets.
 func (r *backupRestore) installLine() string {
 	c := r.c
 	line := shell.New("sh", "install.sh", "--restore-from", cmp.Or(r.source, "PLACE"))
-	if file := c.String("recovery-key-file"); file != "" && file != "-" {
+	if file := r.lastingKeyFile(); file != "" {
 		line = line.With("--recovery-key-file", file)
-	} else if len(r.keys) > 0 {
-		line = line.With("--recovery-key-file", "FILE")
 	}
 
 	if !r.target.Time.IsZero() {
@@ -51,27 +54,70 @@ func (r *backupRestore) installLine() string {
 	return line.String()
 }
 
+// lastingKeyFile returns the file of the recovery key, or "" if there is no key. It returns keyCopy if the key is in no
+// file, or in one that an uninstaller may remove.
+func (r *backupRestore) lastingKeyFile() string {
+	file := r.c.String("recovery-key-file")
+	path, err := filepath.Abs(file)
+	switch {
+	case len(r.keys) == 0:
+		return ""
+	case err != nil, file == "", file == "-":
+		return keyCopy
+	case r.board == nil:
+		return file
+	}
+
+	removed := []string{
+		filepath.Dir(change.InstalledFile()), r.board.Config.DataDir, "/etc/rancher", "/var/lib/rancher",
+	}
+	if slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(path, dir+"/") }) {
+		return keyCopy
+	}
+	return file
+}
+
+// reinstallAdvice returns a text with one command line. That line deletes nothing if a file of the restore is missing.
+func (r *backupRestore) reinstallAdvice(uninstall string) string {
+	text := "this backup is from another installation, and limpet restore does not bring back limpet's settings and " +
+		"token.\nOn a new card, run this instead, in the directory of install.sh. " + change.UninstallWarning + ".\n"
+	if len(r.board.peers) > 0 {
+		text += "First uninstall on the other nodes too, and let them join afterwards.\n"
+	}
+
+	guard := shell.New("ls", "install.sh")
+	if r.lastingKeyFile() == keyCopy {
+		text += "First save the recovery key as " + keyCopy + " in that directory.\n"
+		guard = guard.With(keyCopy)
+	}
+	return fmt.Sprintf("%s    %s && %s && %s\n", text, guard, uninstall, r.installLine())
+}
+
 // checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s
 // could not start here, and the backup has the files for that. Otherwise the data alone may be what the user wants.
 func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) error {
 	b := r.board
-	uninstall := b.Service.UninstallLine()
+	uninstall := b.Service.UninstallLine(&b.Config)
 	own := strings.Fields(b.cluster + " " + b.origin.Earlier)
 	isOwn := slices.ContainsFunc(own, func(id string) bool { return backupplace.IsOf(line, id) })
 	if isOwn || r.old == nil || uninstall == "" {
 		return nil
 	}
-	advice := fmt.Sprintf("this backup is from another installation, and limpet restore does not bring back "+
-		"limpet's settings and token.\nOn a new card, run this instead, in the directory of install.sh. "+
-		"%s.\n    %s && %s\n", change.UninstallWarning, uninstall, r.installLine())
+	advice := r.reinstallAdvice(uninstall)
 
 	d := k3s.Installed()
-	if !r.c.Bool("force") && d.IsOfOtherCluster(data.Bootstrap) && line.FindFile(r.c.Context, data.Accepts) != nil {
+	var token []byte
+	if !r.c.Bool("force") && d.IsOfOtherCluster(data.Bootstrap) {
+		token = line.FindFile(r.c.Context, data.Accepts)
+	}
+	if token != nil {
 		if d.HasServer() || !r.c.Bool("yes") {
 			return fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
 				"Nothing was changed", advice)
 		}
-		b.lacksK3sFiles = b.Config.K3s // a script may install k3s next, so it must not be refused
+		if b.Config.K3s { // a script may install k3s next, so it must not be refused
+			b.missingK3sToken = token
+		}
 	}
 	if b.Config.Backup.Place == "" {
 		_, _ = fmt.Fprint(r.c.App.ErrWriter, "warning: ", advice)
@@ -79,11 +125,13 @@ func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) erro
 	return nil
 }
 
-// addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces none.
+// addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces only the token
+// that install.sh has prepared.
 func (r *backupRestore) addK3sFiles(line *archive.Line, rev int64) {
 	r.roots = []string{kubeservers.K3sSettingsFolder}
 	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
-	if err := r.restoreFiles(line, rev); err != nil {
+	err := errors.Join(k3s.WriteInstallToken(string(r.board.missingK3sToken)), r.restoreFiles(line, rev))
+	if err != nil {
 		text = "warning: the k3s files were not restored: " + err.Error()
 	}
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, text)
