@@ -148,6 +148,9 @@ func recoverAndRestore(u chartUser) {
 	u.put(0, "recovered")
 	u.awaitValue("recovered")
 
+	u.sh("kubectl label pvc nas app.kubernetes.io/name=limpet") // no recipe may delete it by this label
+	failEarly(u, "Recover a lost quorum", 0, "--timeout=1m", "--timeout=1s")
+
 	u.sh("kubectl delete pvc data-limpet-{0,1} --wait=false; kubectl delete pod limpet-{0,1}")
 	u.await("kubectl logs limpet-0", "waiting")
 	awaitAdvice(u, "recover-a-lost-quorum")
@@ -168,12 +171,23 @@ func recoverAndRestore(u chartUser) {
 		u.t.Errorf("the list lacks cluster %s", cluster)
 	}
 	u.follow(section, 1)
-	failJob(u, section, 2, "CLUSTER_ID", "bad")
-	u.follow(section, 2, "CLUSTER_ID", cluster)
+	failEarly(u, section, 2)
+	failEarly(u, section, 2, "CLUSTER_ID", cluster, "values store", "values other")
+	failJob(u, section, 2, "restore=CLUSTER_ID", "restore=bad", "CLUSTER_ID", cluster)
+	const firstLine = "kubectl exec limpet-0 -- limpet backup list | grep -w CLUSTER_ID &&"
+	u.follow(section, 2, firstLine, "", "CLUSTER_ID", cluster)
 	u.awaitValue("restored")
 	u.follow("Upgrade with Helm", 0)
 	u.sh("helm upgrade store ./new --reset-then-reuse-values --force-conflicts --set replicas=4")
 	u.awaitMembers(4)
+}
+
+// failEarly follows a recipe that must fail before it stops the members.
+func failEarly(u chartUser, section string, block int, mistake ...string) {
+	u.t.Helper()
+	commands := localize(recipe(u.t, "kubernetes.md", section, mistake...)[block], "new")
+	u.t.Log(u.sh("! (" + commands + ")"))
+	must(u.t, u.expect("3", "kubectl", "get", "statefulset/limpet", "-o", "jsonpath={.spec.replicas}"))
 }
 
 // failJob follows a recipe with a mistake. Its Job must fail, and the members must stay stopped.
