@@ -89,11 +89,13 @@ func (h *historyCheck) askReadIndex(ctx context.Context) (uint64, error) {
 
 	committed := h.committed() // before the call, so Raft guarantees an index that is not below it
 	index, err := n.cfg.Peers.ReadIndex(ctx, to.leader)
-	if err != nil || h.trusts(knownLeader{to.leader, to.term}) {
-		return index, err
-	}
-	if index < committed.Index { // the leader's log may end before this member's begins
+	switch {
+	case err != nil:
+		return 0, err
+	case index < committed.Index: // the leader's log may end before this member's begins, also in a compared term
 		h.noteReplaced(to.term)
+	case h.trusts(knownLeader{to.leader, to.term}):
+		return index, nil
 	}
 	return 0, ErrNoLeader
 }

@@ -28,6 +28,7 @@ type oldCardCase struct {
 	trimmed   bool // the third member has trimmed the entry at which the histories part
 	powerCut  bool // it has its writes only in its log
 	nextTerm  bool // the second history has another leader, which has no reason to send entries of the term before
+	paused    bool // the third member was only paused, so it still trusts the leader of its term
 	thirdWins bool // the third member is elected when it returns; else the second history stays
 }
 
@@ -40,6 +41,7 @@ func oldCardCases() []oldCardCase {
 		{copies: 1, elections: 1, writes: 40},
 		{copies: 1, elections: 1, writes: 40, nextTerm: true},
 		{copies: 1, elections: 1, writes: 1, trimmed: true},
+		{copies: 1, elections: 1, writes: 1, trimmed: true, paused: true},
 		{copies: 2, elections: 1, writes: 1, thirdWins: true},
 		{copies: 2, elections: 3, writes: 1, thirdWins: true},
 		{copies: 2, elections: 3, writes: 40, thirdWins: true},
@@ -158,6 +160,9 @@ func (s *oldCardStory) writeSecondHistory() {
 func (s *oldCardStory) bringThirdBack() {
 	if !s.thirdWins {
 		s.third.start()
+		if s.paused {
+			s.third.history.compared.Store(new(s.third.history.committed()))
+		}
 		return
 	}
 

@@ -87,7 +87,7 @@ func (m *model) compare(n *member, c call) (contradicts, sharesCommand bool) {
 }
 
 func (m *model) checkReadIndex(l, n *member) {
-	if !m.agrees(n) && l.commit < n.applied() && m.fault != ignoresReadIndex {
+	if l.commit < n.applied() && m.fault != ignoresReadIndex {
 		m.setAside(n, l.term)
 	}
 }
