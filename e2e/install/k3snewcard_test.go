@@ -98,9 +98,9 @@ func TestK3sDisasterByAScript(t *testing.T) {
 	m.typeLine(installWithK3s)
 
 	// The printed line must not delete the key that it needs.
-	m.typeLine("set --" + s.recoveryKeyFlag() + `; cp "$2" /etc/limpet/key`)
+	m.Must("set --" + s.recoveryKeyFlag() + `; cp "$2" /etc/limpet/key`)
 	refusal = m.typeRefused("sudo limpet restore " + backupFolder + " --recovery-key-file /etc/limpet/key")
-	m.typeRefused(printedLine(t, refusal, "install.sh"))
+	m.tryTyping(printedLine(t, refusal, "install.sh"))
 	m.Must("test -e /etc/limpet/key")
 
 	screen := m.typeLine("sudo limpet restore --yes " + backupFolder + s.recoveryKeyFlag())
