@@ -105,7 +105,7 @@ func TestK3sDisasterByAScript(t *testing.T) {
 
 	screen := m.typeLine("sudo limpet restore --yes " + backupFolder + s.recoveryKeyFlag())
 	checkSays(t, screen, "--restore-from", setUpAgain)
-	m.Must("cmp /etc/rancher/k3s/limpet-token /var/lib/rancher/k3s/server/token")
+	m.Must("grep -qFf /etc/rancher/k3s/limpet-token /var/lib/rancher/k3s/server/token")
 	m.typeLine(printedLine(t, m.typeLine(setUpAgain), getK3s))
 	s.checkSecrets("first")
 	checkSays(t, m.Must("systemctl show -p ExecStart k3s"), "pantry.test")

@@ -144,12 +144,18 @@ func (r *backupRestore) restoreK3sKeys(line *archive.Line, database string) erro
 	if isServer || r.restoresK3s() {
 		found = d.FindKeys(data, func(matches func([]byte) bool) []byte { return line.FindFile(r.c.Context, matches) })
 	}
+	if r.board != nil {
+		r.board.k3sKeys = found
+		if err := r.checkNewCard(line, data); err != nil || r.board.missingK3sToken != nil {
+			return err // without an error, addK3sFiles brings the keys
+		}
+	}
+
 	if text := d.RestoreWarning(data, found); text != "" {
 		r.result.warn(text)
 	}
 	if r.board != nil {
-		r.board.k3sKeys = found
-		return r.checkNewCard(line, data)
+		return nil
 	}
 	return d.WriteKeys(found)
 }
