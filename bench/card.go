@@ -3,23 +3,19 @@ package main
 import (
 	"context"
 	"errors"
-	"os"
 	"path/filepath"
 	"time"
 )
 
-const (
-	// cardBytes has room for the largest row on kine, which copies its database at each start.
-	cardBytes = 4 << 30
-	// cardReadAhead is Linux's default for a block device, in KiB. A loop device may have twenty times as much.
-	cardReadAhead = "128"
-)
+// cardBytes has room for the largest row on kine, which copies its database at each start.
+const cardBytes = 4 << 30
 
 // cardCluster is a cluster in which each member has a device that can be slowed down to an SD card's speed.
 type cardCluster struct {
 	*cluster
-	disks    disks
-	throttle throttle
+	disks     disks
+	throttle  throttle
+	memoryCap controlGroup
 }
 
 // cardMeasurement measures one round. It gets an empty cluster whose devices have their full speed.
@@ -57,6 +53,12 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.throttle.remove()) }()
+
+	if c.memoryCap, err = newMemoryCap(boardMiB * r.members); err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, c.memoryCap.remove()) }()
+
 	throttled := b.withHeldRenewals(ctx, r, s).withArgs()
 	if r.hasAPIServer {
 		cert, err := writeCertificate(b.workDir)
@@ -65,7 +67,7 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 		}
 		throttled = throttled.withTLS(cert)
 	}
-	throttled.launcher = c.throttle.launcher()
+	throttled.launcher = append(c.memoryCap.launcher(), c.throttle.launcher()...)
 	defer func() { s.conflicts.Add(throttled.conflicts.Load()) }()
 	layout := diskLayout{name: r.name, members: r.members, bytes: cardBytes}
 	if r.isFair {
@@ -78,17 +80,13 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 		return nil, err
 	}
 	defer func() { err = errors.Join(c.speedUp(), b.discard(c.cluster, err), c.disks.close()) }()
-	for _, dev := range c.disks {
-		file := dev.sysFile("queue/read_ahead_kb")
-		old, err := os.ReadFile(file)
-		if err != nil {
-			return nil, err
-		}
-		defer os.WriteFile(file, old, 0) // the setting would stay for the next user of the loop device
-		if err := os.WriteFile(file, []byte(cardReadAhead), 0); err != nil {
-			return nil, err
-		}
+
+	undo, err := c.disks.useBoardSettings()
+	defer func() { err = errors.Join(err, undo()) }()
+	if err != nil {
+		return nil, err
 	}
+	b.rec.remark("The rows on cards had a board's page cache.")
 	return measure(ctx, b, c, round)
 }
 

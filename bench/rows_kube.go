@@ -162,8 +162,9 @@ func (k *kubeRound) measureSnapshot(ctx context.Context) error {
 		tool = filepath.Join(filepath.Dir(tool), "etcdctl")
 	}
 	return k.writeDuring(ctx, "snapshot", func() error {
-		_, err := runCommand(tool, "snapshot", "save", "--endpoints=https://"+k.members[0].address(),
+		line := append(k.memoryCap.launcher(), tool, "snapshot", "save", "--endpoints=https://"+k.members[0].address(),
 			"--cacert="+cert.certFile, "--cert="+cert.certFile, "--key="+cert.keyFile, file)
+		_, err := runCommand(line[0], line[1:]...)
 		return err
 	})
 }
