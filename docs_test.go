@@ -221,10 +221,12 @@ func TestFiguresAreMeasured(t *testing.T) {
 	idle := func(column int) []string {
 		return []string{cell(limpet, column), cell(etcd, column), cell(kine, column)}
 	}
+	day := func(row string) string { return cell(row+", a day", 0) }
 	all := func(row string) []string { return []string{cell(row, 0), cell(row, 1), cell(row, 2)} }
 	want := [][]string{
-		idle(0), idle(1), idle(4),
-		{cell(livedIn+"limpet", 0), cell(livedIn+"etcd", 0), cell("lived-in, no elections | kine", 0)},
+		{day(limpet), day(etcd), day(kine)},
+		idle(1), idle(5),
+		{day(livedIn + "limpet"), day(livedIn + "etcd"), day("lived-in, no elections | kine")},
 		all(puts),
 		all("↓ time to apply a chart of 300 objects (s)"),
 		all("↓ p99 of Kubernetes writes during a compaction (ms)"),

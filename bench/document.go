@@ -39,8 +39,10 @@ const idleMethod = `
 All stores run once, at the same time, without TLS. Each member has an ext4 image of its own. Bytes and flushes are those of
 the loop device, with ext4's journal. limpet fills its log with zeros 4 MiB at a time, too rarely for one replay, so the
 share that the replay used up counts instead. A checkpoint of SQLite counts only if it falls into the replay.
+Unsynced pages are sent to the device every 30 s, as by Linux's default.
 Delayed writes are those of a clean stop, spread over the idle time. That is an upper limit for the writes that
 were put off, since it includes those from building the state.
+If the [run](#runs) had a busy machine, do not rely on its p99, or on its RSS: the kernel may have dropped mapped pages.
 Wake-ups are voluntary context switches. RssAnon is the median of a reading each second.
 The figures of three members are sums, and the one API server talks to a follower.
 `
@@ -48,7 +50,8 @@ The figures of three members are sums, and the one API server talks to a followe
 const apiNote = `
 One real kube-apiserver uses the store with mutual TLS, on aged data. Each member has a
 [fair card](README.md#the-fair-card), a model of an A1 card. [README.md](README.md#through-kube-apiserver) has the
-method. kine runs one round, answers before it syncs, and has no snapshots. Members use no TLS among themselves.
+method. [Runs](#runs) says which rows had [a board's page cache](README.md#a-boards-page-cache).
+kine runs one round, answers before it syncs, and has no snapshots. Members use no TLS among themselves.
 `
 
 const apiLimits = `
@@ -57,8 +60,7 @@ chart remains on a disk without delays. After a power cut, the API server starts
 rest of the time. During a compaction or a snapshot, the card is the limit.
 
 The snapshot row compares two commands. limpet's sends its file to the card in pieces. etcdctl syncs it at once.
-With a client that does the same, a sole limpet had a p99 of 5.5 s, in one round. Linux may also write a file by itself:
-after 30 s, or if memory is short.
+With a client that does the same, a sole limpet had a p99 of 5.5 s, in one round.
 `
 
 const cardNote = `
@@ -72,6 +74,8 @@ const cardMethod = `
 - **The card** is an ext4 image on a loop device, with 128 KiB of read-ahead. The throttle is a control group.
   It does not slow ext4's journal down, which favours a store that often changes the size or the blocks of a file.
   Bytes written include the journal, and are those of one card, also with three members.
+- **A board's page cache** was set in those [runs](#runs) that say so. [README.md](README.md#a-boards-page-cache) has
+  its limits. The other runs had the machine's whole memory.
 - **Rates** are those of 20 clients, over four times the usual window. Delayed writes come afterwards, until a store
   has stopped. They count in its bytes, and their time on a card counts in its rate. That matters most for kine,
   which answers before it syncs. Its latencies do not include these writes. kine runs one round.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -83,7 +82,7 @@ func idleSetupNames() []string {
 func idleRow() *row {
 	r := &row{name: "idle", sides: threeStores, concurrent: true, run: measureIdle, tables: idleTables}
 	for _, setup := range idleSetups {
-		for _, m := range slices.Concat(idleFigures, idleLayers) {
+		for _, m := range slices.Concat(idleFigures, idleLayers, dayFigures) {
 			m.id, m.title = idleID(setup.name, m.id), fmt.Sprintf("idle k3s, %s: %s", setup.title, m.title)
 			r.metrics = append(r.metrics, m)
 		}
@@ -102,7 +101,6 @@ type idleRun struct {
 
 func measureIdle(ctx context.Context, b *bench, r *row) error {
 	b.remarkNoDevice(r)
-	b.remarkWriteback(r)
 	var runs []*idleRun
 	for _, setup := range idleSetups {
 		for _, s := range b.sidesOf(r) {
@@ -135,15 +133,6 @@ func measureIdle(ctx context.Context, b *bench, r *row) error {
 	return nil
 }
 
-// remarkWriteback adds a remark if the kernel keeps unsynced data for another time than Linux does by default.
-func (b *bench) remarkWriteback(r *row) {
-	text, err := os.ReadFile("/proc/sys/vm/dirty_expire_centisecs")
-	if value := strings.TrimSpace(string(text)); err == nil && value != "3000" {
-		b.rec.remark(fmt.Sprintf("%s: vm.dirty_expire_centisecs was %s, not the usual 3000. The longer that time, "+
-			"the more rarely unsynced data reaches the device. That matters most for kine.", r.name, value))
-	}
-}
-
 func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 	recording := recordedTrace
 	if run.setup.livedIn {
@@ -159,6 +148,9 @@ func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(b.discard(c, err), d.close()) }()
+	stopExpiry := d.expirePages(ctx)
+	defer func() { err = errors.Join(err, stopExpiry()) }()
+
 	leader := c.members[0]
 	p, err := startReplay(ctx, t, c.members[len(c.members)-1].address()) // of three members, a follower
 	if err != nil {
@@ -197,10 +189,12 @@ func (run *idleRun) measure(ctx context.Context, b *bench) (err error) {
 		return err
 	}
 	p.stop()
+	snapshot, snapshotErr := snapshotBytes(ctx, leader)
 	stopErr := c.stop()
 	stopped, err := d.readStats()
 	run.got[idleID(run.setup.name, "stop")] = stopped.bytesSince(to.block) / 1024 / to.at.Sub(from.at).Seconds()
-	return errors.Join(stopErr, err)
+	run.addUpDay(from, to, stopped.bytesSince(to.block), snapshot)
+	return errors.Join(snapshotErr, stopErr, err)
 }
 
 // medianAnon reads the RssAnon of a cluster each second of the idle phase, and returns the median in MiB. A single
@@ -299,10 +293,11 @@ func (run *idleRun) evaluate(from, to idleCosts, answered answers, onDevice bool
 	}
 }
 
-// idleTables returns the table of all figures, and that of limpet's layers.
+// idleTables returns the table of all figures, that of limpet's layers, and that of a whole day.
 func idleTables(rec *recorder) string {
 	const layersNote = "\nlimpet's own counts of its bytes, without what ext4 adds:\n\n"
-	return idleTable(rec, idleFigures, "") + layersNote + idleTable(rec, idleLayers, "'s layers")
+	return idleTable(rec, idleFigures, "") + layersNote + idleTable(rec, idleLayers, "'s layers") +
+		dayNote + idleTable(rec, dayFigures, ", a day")
 }
 
 // idleTable returns a line for each setup and store with these figures. suffix follows the name of the store.

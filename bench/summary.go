@@ -8,7 +8,7 @@ import (
 
 // decidingFigures are the metrics at the top of RESULTS.md.
 var decidingFigures = []string{
-	"idle.lived-one.bytes", "idle.single.rss", "idle.single.anon",
+	"idle.lived-one.day", "idle.single.rss", "idle.single.anon",
 	"kube.chart", "kube.compaction.p99", "kube.snapshot.p99", "kube.cut", "cardputx3.p99",
 	"cardchurn.bytes", "cardaged.aged.time", "put200.rate", "freeze.gap", "stall.leader.gap",
 }
