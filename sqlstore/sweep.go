@@ -67,7 +67,10 @@ func sweepRows(f pages.File, at position, visit func(head storedRow, _ pages.Pla
 		visit(head, c.Place, valueBytes)
 		return uint32(valueCRCOf(head.checksum)), head.Check()
 	})
-	return count, cmp.Or(err, decoder.checkRowsSum(sum, at))
+	if err != nil {
+		return 0, err
+	}
+	return count, decoder.checkRowsSum(sum, at)
 }
 
 // sqlUncountedPages returns the number of pages that are neither free nor in the small tables. It returns NULL unless

@@ -30,9 +30,9 @@ type sweep struct {
 	chains    []chain
 }
 
-// note is what a sweep remembers of a page.
+// note has the facts about one page that later steps need.
 type note struct {
-	leaf      uint32 // its index in bounds; 0 if it is no leaf of the table
+	leaf      uint32 // its index in bounds; 0 if it is not a leaf of the table
 	next, crc uint32 // otherwise its first four bytes and the CRC of the others, since it may be an overflow page
 }
 
