@@ -54,8 +54,8 @@ func (r *backupRestore) installLine() string {
 	return line.String()
 }
 
-// lastingKeyFile returns the file of the recovery key, or "" if there is no key. It returns keyCopy if the key is in no
-// file, or in one that an uninstaller may remove.
+// lastingKeyFile returns the file of the recovery key, or "" without a key. It returns keyCopy if the key did not
+// come from a file, or if an uninstaller may remove that file.
 func (r *backupRestore) lastingKeyFile() string {
 	file := r.c.String("recovery-key-file")
 	path, err := filepath.Abs(file)
@@ -129,10 +129,15 @@ func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) erro
 // that install.sh has prepared.
 func (r *backupRestore) addK3sFiles(line *archive.Line, rev int64) {
 	r.roots = []string{kubeservers.K3sSettingsFolder}
+	printed := len(r.result.SettingsWarnings)
 	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
 	err := errors.Join(k3s.WriteInstallToken(string(r.board.missingK3sToken)), r.restoreFiles(line, rev))
 	if err != nil {
 		text = "warning: the k3s files were not restored: " + err.Error()
+	}
+
+	for _, warning := range r.result.SettingsWarnings[printed:] {
+		text += "\nwarning: " + warning
 	}
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, text)
 }
