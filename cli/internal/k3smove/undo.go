@@ -305,23 +305,52 @@ func (b *board) dropImport(ctx context.Context, staysStopped bool) error {
 	return errors.Join(err, dir.Close())
 }
 
-// restoreMember never opens the port of a member that has got Secrets by the move.
-func (b *board) restoreMember(ctx context.Context) error {
-	staysStopped := b.before.Imported && (!b.before.MemberRan || b.before.From.Kind == k3s.OwnEtcd)
-	switch r := b.before; {
+// memberUndo is what the way back does with the member, apart from dropping an import.
+type memberUndo int
+
+const (
+	keepMember memberUndo = iota
+	leaveAndStop
+	stopOnly
+	resetSettings // the member stays stopped
+	resetAndStart
+)
+
+// memberUndo never opens the port of a member that has got Secrets by the move.
+func (r record) memberUndo() memberUndo {
+	etcdNeedsPorts := r.From.Kind == k3s.OwnEtcd
+	switch {
+	case r.Imported && r.MemberRan && !etcdNeedsPorts:
+		return resetAndStart
 	case r.Imported:
-		if err := b.dropImport(ctx, staysStopped); err != nil {
+		return resetSettings
+	case etcdNeedsPorts && r.Joins:
+		return leaveAndStop
+	case etcdNeedsPorts:
+		return stopOnly
+	case r.From.Kind != "", len(r.Settings) == 0, r.Joins:
+		return keepMember
+	}
+	return resetAndStart
+}
+
+func (b *board) restoreMember(ctx context.Context) error {
+	undo := b.before.memberUndo()
+	if b.before.Imported {
+		if err := b.dropImport(ctx, undo == resetSettings); err != nil {
 			return err
 		}
-	case r.From.Kind == k3s.OwnEtcd && r.Joins:
+	}
+
+	switch undo {
+	case leaveAndStop:
 		return b.leaveCluster(ctx)
-	case r.From.Kind == k3s.OwnEtcd:
+	case stopOnly:
 		return b.stopMember(ctx)
-	case r.From.Kind != "", len(r.Settings) == 0, r.Joins:
-		return nil
-	}
-	if staysStopped {
+	case resetSettings:
 		return b.configure(ctx, b.before.Settings, false)
+	case resetAndStart:
+		return b.startMember(ctx, b.before.Settings)
 	}
-	return b.startMember(ctx, b.before.Settings)
+	return nil
 }

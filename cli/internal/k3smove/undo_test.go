@@ -40,3 +40,33 @@ func TestUndoOnEveryMachine(t *testing.T) {
 		}
 	}
 }
+
+func TestUndoOfEveryMember(t *testing.T) {
+	var r record
+	var changedSettings bool
+	settings := map[bool]map[string]string{true: {"client-cert-auth": ""}}
+
+	firstBroken := invariantChecker(t)
+	for range combinations(&r.From, &r.Imported, &r.MemberRan, &r.Joins, &changedSettings) {
+		r.Settings = settings[changedSettings]
+		toEtcd := r.From.Kind == k3s.OwnEtcd
+		hasClusterData := r.From.Kind != "" || r.Joins
+
+		undo := r.memberUndo()
+		resets := undo == resetSettings || undo == resetAndStart
+		mayRun := undo == keepMember || undo == resetAndStart
+		text := firstBroken([]invariant{
+			{"the embedded etcd gets its ports back", toEtcd, !mayRun},
+			{"a member that keeps Secrets keeps its protection", hasClusterData && !r.Imported, !resets},
+			{"an emptied member gets its old settings", r.Imported, resets},
+			{"an emptied member starts only if it ran", r.Imported && !r.MemberRan, !mayRun},
+			{"a member that ran stops only for etcd", r.MemberRan && !toEtcd, mayRun},
+			{"only a member that has joined leaves", undo == leaveAndStop, r.Joins},
+			{"no cluster counts on a stopped new member", r.Joins && !r.Imported && !mayRun, undo == leaveAndStop},
+			{"a mere change of settings is undone", changedSettings && !hasClusterData, resets},
+		})
+		if text != "" {
+			t.Fatalf("want that %s; got %v for %+v", text, undo, r)
+		}
+	}
+}
