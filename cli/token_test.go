@@ -68,6 +68,9 @@ func TestHideSecrets(t *testing.T) {
 
 func TestHidePasswords(t *testing.T) {
 	for line, want := range map[string]string{
+		"etcdctl --username root:secret ls": "etcdctl --username root:xxxxxx ls",
+		"etcdctl -u=root:secret ls":         "etcdctl -u=root:xxxxxx ls",
+
 		"limpet status --user root:secret": "limpet status --user root:xxxxxx", "limpet etcdctl --user=root:secret get a": "limpet etcdctl --user=root:xxxxxx get a",
 		"etcd --discovery-user root:secret": "etcd --discovery-user root:xxxxxx", "limpet server --discovery-password=secret": "limpet server --discovery-password=xxxxxx",
 		"etcd --discovery-token secret":               "etcd --discovery-token xxxxxx",
