@@ -147,7 +147,9 @@ func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
 			attrs = append(attrs, "name", f.Member)
 		}
 		if states[key] == "" {
-			m.log.Info("a finding has cleared"+suffix, attrs...)
+			if !slices.ContainsFunc(r.Findings, f.continuesAs) {
+				m.log.Info("a finding has cleared"+suffix, attrs...)
+			}
 			continue
 		}
 		log := m.log.Warn // also if it is critical: the level error is for failures of this member, where they happen
@@ -157,6 +159,13 @@ func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
 		log("finding: "+f.Text+suffix, append(attrs, "remedy", strings.TrimSpace(f.Remedy+" "+f.Command))...)
 	}
 	return isSettled
+}
+
+// continuesAs reports whether other is the same note. A report merges the notes that all members have into one without
+// a member, and splits that again if a member is away.
+func (f *loggedFinding) continuesAs(other finding.Finding) bool {
+	isMerged := f.Member == "" || other.Member == ""
+	return isMerged && f.ID == other.ID && f.Level == finding.Note && other.Level == finding.Note
 }
 
 // noteVerdict adds an event if the verdict has changed. The list is sorted.

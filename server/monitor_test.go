@@ -1,0 +1,41 @@
+package server
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"limpet/cluster"
+	"limpet/internal/finding"
+	"limpet/testtime"
+)
+
+func TestNoteAboutEveryMemberHasNotCleared(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		var log strings.Builder
+		m := &monitor{log: slog.New(slog.NewTextHandler(&log, nil)), findings: map[string]*loggedFinding{}}
+		wantCleared := func(want int, members ...string) {
+			t.Helper()
+			r := new(cluster.Report)
+			for _, name := range members {
+				r.Findings = append(r.Findings, finding.NoLazytime.About(name, "text"))
+			}
+
+			log.Reset()
+			m.logFindings(r)
+			time.Sleep(time.Hour)
+			m.logFindings(r)
+			if strings.Count(log.String(), "has cleared") != want {
+				t.Errorf("with notes about %q, want %d cleared; got:\n%s", members, want, &log)
+			}
+		}
+
+		const everyMember = ""
+		wantCleared(0, "a", "b")
+		wantCleared(0, everyMember)
+		wantCleared(0, "a", "b")
+		wantCleared(1, "a")
+		wantCleared(1)
+	})
+}
