@@ -21,6 +21,7 @@ const etcdBatch = 1000
 type Rule struct {
 	isEtcd  bool
 	covered int64 // the watcher must have received all events up to this revision
+	first   int64 // the first revision of a response whose last fragment has not come yet; 0: none
 }
 
 // For returns the rule for a new watcher at a kind of server.
@@ -49,10 +50,18 @@ func (r *Rule) Check(resp *pb.WatchResponse) error {
 	case len(resp.Events) == 0:
 		r.Progress(resp.Header.GetRevision())
 		return nil
-	case resp.Fragment: // the header counts with the last fragment
-		return r.Events(0, resp.Events[0].Kv.ModRevision)
 	}
-	return r.Events(resp.Header.GetRevision(), resp.Events[0].Kv.ModRevision)
+
+	first := resp.Events[0].Kv.ModRevision
+	if r.first != 0 {
+		first = min(first, r.first)
+	}
+	if resp.Fragment { // the header counts with the last fragment
+		r.first = first
+		return r.Events(0, first)
+	}
+	r.first = 0
+	return r.Events(resp.Header.GetRevision(), first)
 }
 
 // CheckClient is Check for a response from Go's client, which has joined the fragments.
