@@ -147,6 +147,8 @@ func flagAddedLater(s *site) {
 var (
 	reachedElsewhere = regexp.MustCompile(`m1 advertises \S*172\.17\.0\.2\S*, but was reached at \S*192\.168\.1\.11.*`)
 	wrongAdvice      = regexp.MustCompile(`.*(UDP|[Uu]pgrade).*`)
+	// Every founder that waits lists the ports. That blames none of them.
+	listOfPorts = regexp.MustCompile(`In a firewall, open TCP [^.]*\.`)
 )
 
 // withoutFlag starts containers whose published ports have other numbers, which no member can know. A member that
@@ -178,7 +180,8 @@ func withoutFlag(s *site) {
 func (s *site) checkNoWrongAdvice() {
 	s.t.Helper()
 	for _, b := range s.boards {
-		if line := wrongAdvice.FindString(b.statusText() + b.process.Log.Text()); line != "" {
+		text := listOfPorts.ReplaceAllString(b.statusText()+b.process.Log.Text(), "")
+		if line := wrongAdvice.FindString(text); line != "" {
 			s.t.Errorf("the status or the log of %s gives wrong advice: %s", b.name, line)
 		}
 	}
