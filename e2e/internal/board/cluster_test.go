@@ -59,6 +59,7 @@ type cluster struct {
 	*site
 	members []*node // the nodes without the witness
 	load    *replay
+	deleted int // the number of large keys that are deleted
 }
 
 func newCluster(t *testing.T, members int) *cluster {
@@ -119,6 +120,7 @@ func (c *cluster) surviveFaults() {
 
 	c.step("cut the power of all")
 	c.load.awaitProgress(20)
+	c.deleteAndCompact()
 	c.cutPower(c.nodes...)
 	c.powerOn(c.nodes...)
 	c.load.awaitProgress(50)
@@ -135,6 +137,28 @@ func (c *cluster) surviveFaults() {
 	for _, n := range c.nodes {
 		c.awaitHealth(n)
 	}
+}
+
+// deleteAndCompact deletes a large key, and compacts it away. Then it deletes another one.
+// The test ends before the recording has its first deletion or compaction.
+func (c *cluster) deleteAndCompact() {
+	deleteNext := func() {
+		c.load.write(request{Op: "delete", Key: fmt.Sprint("/large/", c.deleted)})
+		c.deleted++
+	}
+
+	deleteNext()
+	eventually(c.t, "a compaction is accepted", func() error {
+		ctx, cancel := context.WithTimeout(c.t.Context(), requestTimeout)
+		defer cancel()
+		answer, err := c.load.client.Get(ctx, "any")
+		if err != nil {
+			return err
+		}
+		_, err = c.load.client.Compact(ctx, answer.Header.Revision)
+		return err
+	})
+	deleteNext()
 }
 
 func (c *cluster) leader() (leader *node) {
@@ -162,6 +186,7 @@ func (c *cluster) leads(n *node) bool {
 func (c *cluster) unplugLeader() *node {
 	leader := c.leader()
 	c.checkJournal(leader)
+	c.deleteAndCompact()
 	c.cutPower(leader)
 	c.step(leader.name() + " is off")
 	c.load.awaitProgress(50)
