@@ -28,7 +28,8 @@ var dayFigures = []metric{
 const dayNote = `
 **A whole day** is added up from measured parts, with each store's defaults in k3s:
 
-- **Steady writes** are those of the replay, with its compactions, and with the checkpoints of kine.
+- **Steady writes** are those of the replay, with its compactions, and with the checkpoints of kine. The recordings
+  have too few compactions: 215 a day if idle, and 131 if lived-in, where Kubernetes makes 288. The rest is not added.
 - **Checkpoints** of limpet are too rare for a replay. Their number follows from its writes to SQLite's WAL. Each counts
   with all bytes of a clean stop, which also writes the newest changes. Pages that bypass the WAL make them more
   frequent, which is not counted.
