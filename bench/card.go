@@ -16,6 +16,8 @@ type cardCluster struct {
 	disks     disks
 	throttle  throttle
 	memoryCap controlGroup
+
+	stopExpiry func() error // of expirePages
 }
 
 // cardMeasurement measures one round. It gets an empty cluster whose devices have their full speed.
@@ -86,6 +88,9 @@ func (b *bench) measureOnCards(ctx context.Context, r *row, s *side, round int,
 	if err != nil {
 		return nil, err
 	}
+	c.stopExpiry = c.disks.expirePages(ctx)
+	defer func() { err = errors.Join(err, c.stopExpiry()) }()
+
 	b.rec.remark("The rows on cards had a board's page cache.")
 	return measure(ctx, b, c, round)
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -65,7 +66,7 @@ func (d disks) useBoardSettings() (undo func() error, err error) {
 }
 
 // expirePages sends all written pages to the devices once in each boardExpiry, without a flush. Linux has no such
-// setting for one device. stop returns the first error.
+// setting for one device. stop returns the first error, and may be called again.
 func (d disks) expirePages(ctx context.Context) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	result := make(chan error, 1)
@@ -80,10 +81,10 @@ func (d disks) expirePages(ctx context.Context) (stop func() error) {
 		result <- err
 	}()
 
-	return func() error {
+	return sync.OnceValue(func() error {
 		cancel()
 		return <-result
-	}
+	})
 }
 
 func sendPages(path string, _ fs.DirEntry, _ error) error {

@@ -9,7 +9,8 @@ import (
 )
 
 // cutPower kills the members, drops all that they have not synced, and unmounts their devices.
-func (c *cardCluster) cutPower() (err error) {
+func (c *cardCluster) cutPower() error {
+	err := c.stopExpiry() // an open file would prevent the unmount
 	for _, v := range c.members {
 		err = errors.Join(err, unix.Kill(v.pid, unix.SIGSTOP)) // ext4 would confirm a sync that the cut interrupts
 	}
