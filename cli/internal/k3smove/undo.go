@@ -305,7 +305,7 @@ func (b *board) dropImport(ctx context.Context, staysStopped bool) error {
 	return errors.Join(err, dir.Close())
 }
 
-// memberUndo is what the way back does with the member, apart from dropping an import.
+// memberUndo is the action of a rollback on the member. An import is dropped before that action.
 type memberUndo int
 
 const (
