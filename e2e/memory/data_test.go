@@ -78,7 +78,7 @@ func startCluster(t *testing.T, s size, data dataset) *cluster {
 	}
 	formCluster(c.members...)
 	start(c.members...)
-	must(t, c.members[0].serveOther()) // creates its key, which an alarm would refuse
+	must(t, c.members[0].retry(c.members[0].serveOther)) // creates its key, which an alarm would refuse
 	return c
 }
 
@@ -106,7 +106,7 @@ func (c *cluster) check(when string, members ...*member) {
 		if got, err := c.data.read(m); err != nil || got != c.want {
 			c.t.Fatalf("data of %s %s: got %+v, %v; want %+v", m.Name, when, got, err, c.want)
 		}
-		if err := m.serveOther(); err != nil {
+		if err := m.retry(m.serveOther); err != nil {
 			c.t.Fatalf("another client of %s %s: %v", m.Name, when, err)
 		}
 	}

@@ -157,11 +157,16 @@ func (k v3Keys) deleteAll(m *member) (rev int64, err error) {
 const tries = 5
 
 // callKV sends a request that may be repeated.
-func (m *member) callKV(call func(context.Context, pb.KVClient) error) (err error) {
+func (m *member) callKV(call func(context.Context, pb.KVClient) error) error {
 	ctx, cancel := context.WithTimeout(m.t.Context(), workDeadline)
 	defer cancel()
+	return m.retry(func() error { return call(ctx, m.kv) })
+}
+
+// retry repeats call while the member answers with an election or a timeout.
+func (m *member) retry(call func() error) (err error) {
 	for range tries {
-		err = call(ctx, m.kv)
+		err = call()
 		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "etcdserver:") {
 			break
 		}
