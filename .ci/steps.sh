@@ -55,7 +55,7 @@ check_tests() {
 	local log=$1 word problems
 	shift
 	problems=$(
-		grep -q '^--- PASS' "$log" || echo 'FAIL: no test has run'
+		grep -q '^--- PASS' "$log" || echo 'FAIL: no test has passed'
 		for word; do
 			[[ $word != Test* ]] || grep -qF -e "--- PASS: $word (" "$log" || echo "FAIL: $word has not passed"
 		done

@@ -42,7 +42,7 @@ func TestSteps(t *testing.T) {
 	for _, c := range []struct{ name, steps, failure string }{
 		{"exact names", "tests s only . -parallel=1 TestPasses TestParts/good", ""},
 		{"failed subtest", "tests s only . TestParts", "the cause"},
-		{"no test", "tests s go test -run Nothing", "no test has run"},
+		{"no test", "tests s go test -run Nothing", "no test has passed"},
 		{"renamed test", "tests s only . TestPasses TestOld", "TestOld has not passed"},
 		{"renamed subtest", "tests s only . TestParts/old", "TestParts/old has not passed"},
 		{"does not compile", "tests s go test -run 'Passes$' ./...", "build failed"},
