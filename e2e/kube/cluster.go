@@ -27,8 +27,8 @@ const (
 	// eventTTL is how long Events exist; the default is one hour. The API server adds five per cent to the
 	// lease.
 	eventTTL = 20 * time.Second
-	// readyDeadline is the time limit for the API server to start or to recover.
-	readyDeadline = 90 * time.Second
+	// readyDeadline is the time limit for the API server to start or to recover. Four may start at once.
+	readyDeadline = 3 * time.Minute
 )
 
 // featureGates are the beta features that depend most on the store. All are enabled by default in 1.37. They

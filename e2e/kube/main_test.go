@@ -17,8 +17,9 @@ import (
 	"limpet/e2e/programs"
 )
 
-// testTimeout is the time limit of each test.
-const testTimeout = 5 * time.Minute
+// testTimeout is the time limit of each test. TestRevert alone may wait three minutes for the API server to repair
+// the address of a Service.
+const testTimeout = 10 * time.Minute
 
 // shared is the cluster that the tests share, because it takes longer to start than most of them to run.
 var shared struct {
