@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,7 +32,7 @@ var usesEtcdutl = regexp.MustCompile(`^Test(CtlV3(Auth)?Snapshot|Issue6361$)`)
 // TestEtcds runs each of etcd's tests in its own process.
 func TestEtcds(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("this takes an hour or two: make etcd-suites")
+		t.Skip("this takes up to half an hour: make etcd-suites")
 	}
 	folder, programs := copyModule(t), linkPrograms(t)
 	for _, pkg := range []string{"common", "e2e"} {
@@ -55,7 +54,10 @@ func TestEtcds(t *testing.T) {
 					}
 					// The exit code also depends on leaked goroutines, which TestMain checks.
 					out, _ := cmd.CombinedOutput()
-					if !slices.ContainsFunc([]string{"PASS", "SKIP"}, func(how string) bool { return strings.Contains(string(out), "\n--- "+how+": "+name+" ") }) {
+					if strings.Contains(string(out), "\n--- SKIP: "+name+" ") {
+						t.Skip("the test skips itself, for example if it needs etcd's failpoints")
+					}
+					if !strings.Contains(string(out), "\n--- PASS: "+name+" ") {
 						t.Errorf("%s", out)
 					}
 				})
