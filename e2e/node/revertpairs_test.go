@@ -130,11 +130,12 @@ func (o owner) sizes() {
 }
 
 func (o owner) node() {
-	o.do("kubectl annotate node/board example.org/address=old")
-	o.do("kubectl cordon board")
-	o.do("kubectl annotate node/board example.org/address=new --overwrite")
-	o.undo("kubectl wrote node/board", 0)
-	o.await("new", `kubectl get node/board \
+	node := "node/" + o.host.Name()
+	o.do("kubectl annotate " + node + " example.org/address=old")
+	o.do("kubectl cordon " + node)
+	o.do("kubectl annotate " + node + " example.org/address=new --overwrite")
+	o.undo("kubectl wrote "+node, 0)
+	o.await("new", "kubectl get "+node+` \
 		--output jsonpath='{.metadata.annotations.example\.org/address}{.spec.unschedulable}{.spec.taints}'`)
 	o.run("kubectl", "--namespace=shop", "rollout", "restart", "deployment/web")
 	o.shopAnswers()
