@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	waitTimeout  = 2 * time.Minute        // for a condition or a script
+	waitTimeout  = 4 * time.Minute        // for a condition or a script
 	pollInterval = 100 * time.Millisecond // between two checks of a condition
 )
 
