@@ -54,16 +54,22 @@ func TestEtcds(t *testing.T) {
 					}
 					// The exit code also depends on leaked goroutines, which TestMain checks.
 					out, _ := cmd.CombinedOutput()
-					if strings.Contains(string(out), "\n--- SKIP: "+name+" ") {
-						t.Skip("the test skips itself, for example if it needs etcd's failpoints")
-					}
-					if !strings.Contains(string(out), "\n--- PASS: "+name+" ") {
+					if !hasPassed(name, string(out)) {
 						t.Errorf("%s", out)
 					}
 				})
 			}
 		})
 	}
+}
+
+// hasPassed reports whether the output shows that a test has passed. A test that skips itself, or all of its subtests,
+// has not passed: it may lack a prerequisite.
+func hasPassed(name, out string) bool {
+	if strings.Contains(out, "--- SKIP: "+name+"/") && !strings.Contains(out, "--- PASS: "+name+"/") {
+		return false
+	}
+	return strings.Contains(out, "\n--- PASS: "+name+" ")
 }
 
 // exceptionReasons returns the tests of a package that cannot pass, with the reasons.
