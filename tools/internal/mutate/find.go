@@ -80,7 +80,7 @@ func (s *source) visit(node ast.Node) bool {
 	case *ast.CallExpr:
 		s.visitCall(n)
 	case *ast.BasicLit:
-		if strings.HasPrefix(n.Value, `"synchronous =`) {
+		if strings.HasPrefix(n.Value, `"synchronous =`) && n.Value != `"synchronous = OFF"` {
 			s.wrap(droppedSync, n, `mutant.Replace(#, "synchronous = OFF", `, ")")
 		}
 	case *ast.IfStmt:

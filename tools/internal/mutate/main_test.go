@@ -30,6 +30,8 @@ func save(d *disk, key, end []byte) error {
 	}
 	return d.Sync()
 }
+
+var pragmaWithoutSync = "synchronous = OFF"
 `
 
 const exampleTest = `package auth
