@@ -81,6 +81,7 @@ func TestPowerCutAroundRestore(t *testing.T) {
 	root := sim.TempDir(t)
 	disk := pointtest.Watch(t, root, lockFile)
 	noError(t, os.Mkdir(root+"/data", 0o700))
+	noError(t, os.WriteFile(root+"/data/"+lockFile, nil, 0o600)) // MakeDirs would sync the name of an empty directory
 	d, err := BeginRestore(root + "/data")
 	noError(t, err)
 	disk.WantSyncedBefore("rename", "*")
