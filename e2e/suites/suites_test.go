@@ -72,6 +72,26 @@ func hasPassed(name, out string) bool {
 	return strings.Contains(out, "\n--- PASS: "+name+" ")
 }
 
+func TestHasPassed(t *testing.T) {
+	const passed, subtestSkipped = "--- PASS: TestPut (0.1s)\n", "    --- SKIP: TestPut/TLS (0.0s)\n"
+	for name, c := range map[string]struct {
+		results string
+		want    bool
+	}{
+		"passed":               {passed, true},
+		"one subtest skipped":  {passed + subtestSkipped + "    --- PASS: TestPut/NoTLS (0.1s)\n", true},
+		"all subtests skipped": {passed + subtestSkipped, false},
+		"skipped":              {"--- SKIP: TestPut (0.0s)\n", false},
+		"failed":               {"--- FAIL: TestPut (0.1s)\n    --- PASS: TestPut/NoTLS (0.1s)\n", false},
+		"timed out":            {"panic: test timed out after 2m0s\n", false},
+		"another test passed":  {"--- PASS: TestPutTwice (0.1s)\n", false},
+	} {
+		if got := hasPassed("TestPut", "=== RUN   TestPut\n"+c.results); got != c.want {
+			t.Errorf("%s: hasPassed returns %t", name, got)
+		}
+	}
+}
+
 // exceptionReasons returns the tests of a package that cannot pass, with the reasons.
 func exceptionReasons(t *testing.T, pkg string) map[string]string {
 	t.Helper()
