@@ -91,9 +91,10 @@ memory() {
 	build_programs
 	long memory e2e "$@" ./memory
 }
-part_memory-64() { memory -skip '/^(128|256)MiB$'; }
-part_memory-128() { memory -run '/^128MiB$'; }
-part_memory-256() { memory -run '/^256MiB$'; }
+part_memory-64() { memory -skip '^TestManyKeys$|/^(128|256)MiB$'; }
+part_memory-128() { memory -run '/^128MiB$' -skip '^TestManyKeys$'; }
+part_memory-256() { memory -run '/^256MiB$' -skip '^TestManyKeys$'; }
+part_memory-keys() { memory -run '^TestManyKeys$'; }
 
 part_aged() {
 	build_programs
