@@ -63,6 +63,7 @@ func refusedError(file string, why error) error {
 //	18       1    format to write, 1 or 2; SQLite does not write a newer one
 //	19       1    format to read
 //	28       4    pages in the file, big-endian
+//	56       4    text encoding, big-endian
 //
 // tail is how many bytes follow after the database. The copy of a running member's file may have further pages, which
 // belong to its WAL.
@@ -96,11 +97,21 @@ func checkHeader(file string, tail int64) (err error) {
 	if h[18] > maxFormat || h[19] > maxFormat {
 		return refusedError(file, fmt.Errorf("its format is %d to write and %d to read, want at most %d", h[18], h[19], maxFormat))
 	}
+	if !isUTF8(h[:]) {
+		return refusedError(file, fmt.Errorf("its text encoding is %x, want UTF-8", h[56:60]))
+	}
 	n := int64(binary.BigEndian.Uint32(h[28:])) * pageBytes
 	if more := info.Size() - tail - n; more < 0 || more%pageBytes != 0 {
 		return refusedError(file, fmt.Errorf("it has %d bytes, but its header states %d", info.Size()-tail, n))
 	}
 	return nil
+}
+
+// isUTF8 reports whether SQLite always reads the text encoding of a header as UTF-8. It accepts other multiples of 4
+// than 0 only the first time that a connection reads the schema (sqlite3InitOne).
+func isUTF8(header []byte) bool {
+	encoding := binary.BigEndian.Uint32(header[56:])
+	return encoding == 0 || encoding%4 == 1
 }
 
 func checkContent(c *conn, ours position, room int64) (*keyIndex, position, error) {
@@ -159,10 +170,10 @@ func quickCheckOf(ctx context.Context, c *conn, argument string) error {
 
 // checkFirstPage finds what checkHeader would refuse in an image of c's file, although SQLite reads it.
 func checkFirstPage(c *conn) error {
-	const sql = "SELECT substr(data, 1, 32), page_count FROM sqlite_dbpage, pragma_page_count WHERE pgno = 1"
+	const sql = "SELECT substr(data, 1, 60), page_count FROM sqlite_dbpage, pragma_page_count WHERE pgno = 1"
 	return c.query(sql, func(row []column) error {
 		h := row[0].Bytes
-		if len(h) < 32 || h[18] > maxFormat || int64(binary.BigEndian.Uint32(h[28:])) != row[1].Int {
+		if len(h) < 60 || h[18] > maxFormat || !isUTF8(h) || int64(binary.BigEndian.Uint32(h[28:])) != row[1].Int {
 			return damagef("its header is %x, and it has %v pages", h, row[1])
 		}
 		return nil

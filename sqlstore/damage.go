@@ -57,7 +57,8 @@ func asDamage(err error) error {
 	}
 	switch primary := e.Code() & 0xff; primary {
 	case sqlite3.SQLITE_ERROR:
-		if strings.Contains(e.Error(), "unsupported file format") { // a number in the header
+		// Both texts are about a number in the header.
+		if strings.Contains(e.Error(), "unsupported file format") || strings.Contains(e.Error(), "same text encoding") {
 			return &Damage{Err: err}
 		}
 	case sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB:

@@ -40,6 +40,7 @@ func FuzzImage(f *testing.F) {
 	f.Add(uint32(32), []byte{0, 0, 0, 3, 0, 0, 0, 9}, uint32(0))  // free pages
 	f.Add(uint32(52), []byte{0, 0, 0, 1}, uint32(0))              // auto-vacuum
 	f.Add(uint32(56), []byte{0, 0, 0, 3}, uint32(0))              // text encoding
+	f.Add(uint32(56), []byte{0, 0, 0, 4}, uint32(0))              // one that SQLite accepts only once
 	f.Add(uint32(60), []byte{0, 0, 0, 99}, uint32(0))             // schema version
 	f.Add(uint32(100), []byte{13, 0, 0, 0xff, 0xff}, uint32(0))   // cells of the schema
 	f.Add(uint32(pageSize), []byte{5, 0, 0, 0, 1}, uint32(0))     // a leaf that becomes an inner page

@@ -131,6 +131,26 @@ func TestChangedHeaderIsDamage(t *testing.T) {
 	}
 }
 
+// TestChangedEncodingIsDamage tries each value of the bits that SQLite reads in the header's text encoding.
+func TestChangedEncodingIsDamage(t *testing.T) {
+	s := newStore(t, Config{})
+	noErrors(t, s.Close())
+	data, err := os.ReadFile(s.cfg.Path)
+	noErrors(t, err)
+
+	for encoding := range byte(8) {
+		data[59] = encoding
+		var want error
+		if !slices.Contains([]byte{0, 1, 5}, encoding) {
+			want = ErrUnreadable
+		}
+
+		if err := openAndWrite(t, data); !errors.Is(err, want) {
+			t.Errorf("encoding %d: got %v, want %v", encoding, err, want)
+		}
+	}
+}
+
 // openAndWrite opens a store whose file has this content, and writes a key to the file.
 func openAndWrite(t *testing.T, content []byte) error {
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
