@@ -2,8 +2,6 @@ package k3smove
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 
 	"limpet/cli/internal/change"
@@ -88,39 +86,6 @@ func (b *board) readFacts(ctx context.Context) (*facts, error) {
 	f.isLockedOut = b.store.IsLockedOut(data)
 	f.hasLostKey = func() bool { return b.store.HasLostKey(ctx, listKeys, data.Bootstrap, token) }
 	return f, nil
-}
-
-// findSource returns where k3s has its data, unless that is the member. It returns an error if that is not certain.
-func (b *board) findSource(ctx context.Context) (k3s.Source, error) {
-	from := b.store.Source(b.member)
-	if err := b.store.CheckOwnFileCounts(); err != nil {
-		return from, err
-	}
-	if b.store.Uses(b.member) && !b.isWaiting() {
-		objects, err := firstKey(ctx, b.store.Prefix(), 0)
-		switch {
-		case b.isResumed() && b.stored.From.Kind == "": // the member may still run with its old settings
-		case err != nil && b.report.Leader != "":
-			return from, fmt.Errorf("limpet is running, but its keys cannot be read: %w. If it requires a password, "+
-				"give k3s a certificate (see limpet help security); otherwise run limpet doctor", err)
-		case err != nil, !b.member.Running && !b.isResumed():
-			return from, errors.New("k3s is set to use limpet's port, but limpet does not answer there; wait, or run " +
-				"limpet doctor. If etcd uses that port, see limpet help k3s-move/other-datastores")
-		case len(objects.Kvs) == 0: // the settings were written without an import
-			if has, _ := b.store.HasObjects(ctx); has {
-				return from, errors.New("k3s uses another local store; see limpet help k3s-move/other-datastores")
-			}
-			from = k3s.WithoutOwnFile().LeftBehind(b.member)
-		}
-		if from.Kind != "" && k3s.WithoutOwnFile().Uses(b.member) {
-			return from, fmt.Errorf("k3s has its data in %v; first remove datastore-endpoint from its settings", from)
-		}
-	}
-	if from.Kind != "" && !b.hasK3s {
-		return from, fmt.Errorf("k3s has data in %v, but no service is named k3s; migrate it with limpet "+
-			"import and limpet k3s-config", from)
-	}
-	return from, nil
 }
 
 // heldData returns the k3s data in the member, as far as it can be read now.
