@@ -31,25 +31,36 @@ func (m *electingMember) Range(context.Context, *pb.RangeRequest) (*pb.RangeResp
 	return &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}}, nil
 }
 
-func TestSetupReadsThroughElections(t *testing.T) {
+// serve answers requests for keys until the test ends, and returns the URL.
+func serve(t *testing.T, keys pb.KVServer) string {
+	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	member := grpc.NewServer()
-	pb.RegisterKVServer(member, new(electingMember))
+	pb.RegisterKVServer(member, keys)
 	go func() { _ = member.Serve(listener) }() // ends with Stop
-	defer member.Stop()
+	t.Cleanup(member.Stop)
+	return "http://" + listener.Addr().String()
+}
 
-	node := new(change.Node)
+// newBoard returns a board whose member has this URL, and an empty data directory.
+func newBoard(t *testing.T, url string) *board {
+	t.Helper()
+	node := &change.Node{Service: new(change.Service)}
 	node.Config.DataDir = t.TempDir()
 	file := filepath.Join(t.TempDir(), "config.yaml")
-	settings := fmt.Appendf(nil, "data-dir: %s\nlisten-client-urls: http://%s\n", node.Config.DataDir, listener.Addr())
+	settings := fmt.Appendf(nil, "data-dir: %s\nlisten-client-urls: %s\n", node.Config.DataDir, url)
 	if err := os.WriteFile(file, settings, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("LIMPET_CONFIG_FILE", file)
-	b := &board{node: node, member: k3s.Member{Config: &node.Config}, report: new(cluster.Report)}
+	return &board{node: node, member: k3s.Member{Config: &node.Config}, report: new(cluster.Report)}
+}
+
+func TestSetupReadsThroughElections(t *testing.T) {
+	b := newBoard(t, serve(t, new(electingMember)))
 
 	if err := b.readMember(t.Context()); err != nil || b.revision != 7 {
 		t.Errorf("readMember: got revision %d and the error %v, want 7 and none", b.revision, err)

@@ -35,7 +35,6 @@ func TestIsAlone(t *testing.T) {
 	}
 }
 
-// TestClosedSettings checks that the plan closes a port only if no other machine can be using it.
 func TestLacksBackup(t *testing.T) {
 	for name, c := range map[string]struct {
 		report cluster.Report
@@ -57,6 +56,7 @@ func TestLacksBackup(t *testing.T) {
 	}
 }
 
+// TestClosedSettings checks that the plan closes a port only if no other machine can be using it.
 func TestClosedSettings(t *testing.T) {
 	for _, c := range []struct {
 		urls []string

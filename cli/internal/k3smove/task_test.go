@@ -109,6 +109,9 @@ func (m *machine) invariants(t *task, accepts bool) []invariant {
 	hasKeys := !m.isLockedOut && !m.keyIsLost
 	isServing := m.isRunning && !m.isWaiting
 	hasWork := hasOwnData || m.needsSettings || m.isResumed || m.isLockedOut
+	leavesOwnData := hasOwnData && m.noImport
+	joinsBlindly := m.hasK3s && !hasOwnData && !m.isAlone && !m.hasBootstrap
+	isNew := !hasOwnData && !m.usesMember && !m.noImport
 
 	return []invariant{
 		{"k3s's data is copied or compared", accepts && hasOwnData && !m.noImport, t.imports != t.follows},
@@ -121,9 +124,15 @@ func (m *machine) invariants(t *task, accepts bool) []invariant {
 
 		{"k3s keeps its keys with its data", t.imports || t.follows, !t.unlocks},
 		{"a locked-out server gets a token", accepts && m.isLockedOut && !hasOwnData, t.unlocks && m.hasToken},
+		{"k3s gets the keys of the data that it moves to", leavesOwnData, t.unlocks},
+		{"a joining server gets the cluster's token", joinsBlindly, t.unlocks},
 		{"the key for Secrets is not replaced", accepts && t.unlocks, !m.keyIsLost},
 
 		{"several servers have elections", !m.staysAlone, !t.single},
+		{"a new single server has no elections", m.staysAlone && isNew, t.single},
+		{"a server from SQLite gets no elections", m.staysAlone && m.from.Kind == k3s.SQLite, t.single},
+		{"elections stay off", m.staysAlone && m.hasNoElections, t.single},
+		{"a stopped member is started", !m.isRunning, t.restarts},
 		{"no Node waits for an etcd that has ended", m.from.Kind == k3s.OwnEtcd && t.imports, t.releases},
 		{"a finalizer is removed", m.hasFinalizer, t.releases},
 		{"the member gets its settings and its copy", m.needsSettings || m.isResumed || t.imports, t.restarts},
@@ -133,6 +142,7 @@ func (m *machine) invariants(t *task, accepts bool) []invariant {
 		{"a server is set up only on the member", t.isSetUp && !m.isAgent, m.usesMember && m.fits},
 		{"a second run changes nothing", !hasWork && hasKeys && m.usesMember && m.fits, accepts && t.isSetUp},
 		{"a new machine is accepted", !hasOwnData && !m.hasRun && hasKeys, accepts},
+		{"--no-import continues without lost data", !hasOwnData && m.noImport && hasKeys, accepts},
 		{"a single server can move", hasOwnData && !m.noImport && m.isAlone, accepts && t.imports},
 	}
 }
