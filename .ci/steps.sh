@@ -92,6 +92,19 @@ only() {
 	go test -C "$directory" -timeout 30m -run "${pattern#|}" . "${flags[@]}"
 }
 
+# unset_selections removes the variables that would change which tests run, or on what. That includes each variable
+# of the Makefile. The two exceptions only name folders.
+unset_selections() {
+	local variable
+	for variable in "${!E2E_@}" "${!LIMPET_@}" $(grep -oP '[$][(]\K[A-Z0-9_]+(?=[)])' Makefile) \
+		GOARCH GOOS GORACE MAKEFLAGS STORE TMPDIR; do
+		case $variable in
+		E2E_KEEP | LIMPET_E2E_BIN) ;;
+		*) unset "$variable" ;;
+		esac
+	done
+}
+
 # releases prints the commit of each release, the oldest first.
 releases() { awk '/^\| v[0-9]+\.[0-9]+\.[0-9]+ \|/ { print $4 }' CONTRIBUTING.md; }
 

@@ -74,3 +74,18 @@ func TestSteps(t *testing.T) {
 		})
 	}
 }
+
+func TestShellSelectsNoTests(t *testing.T) {
+	cmd := exec.Command("bash", "-euc", ". .ci/steps.sh; unset_selections; env")
+	cmd.Dir = "../../.."
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "E2E_KEEP=kept", "GOCACHE=kept"}
+	for name := range strings.FieldsSeq("AT CASE E2E_SEED LIMPET_OLDER_BIN MAKEFLAGS ONE_IN PACKAGES RUN SEEDS") {
+		cmd.Env = append(cmd.Env, name+"=selection")
+	}
+
+	output, err := cmd.CombinedOutput()
+	out := string(output)
+	if err != nil || strings.Contains(out, "=selection") || strings.Count(out, "=kept") != 2 {
+		t.Errorf("got %v, and these variables:\n%s", err, out)
+	}
+}
