@@ -15,7 +15,7 @@ import (
 	"limpet/e2e/proc"
 )
 
-// testsModule is the module with etcd's tests. The go.mod of e2e/chaos has its version.
+// testsModule is the module with etcd's tests. The go.mod of e2e has its version.
 const testsModule = "go.etcd.io/etcd/tests/v3"
 
 // testTimeout is the time limit for each test. Some would wait forever for a line that only etcd logs.
@@ -115,8 +115,8 @@ func exceptionReasons(t *testing.T, pkg string) map[string]string {
 // module as the main one, and the tests write to their folders.
 func copyModule(t *testing.T) string {
 	t.Helper()
-	run(t, "../chaos", "go", "mod", "download", testsModule) // go list prints no folder before the download
-	from := strings.TrimSpace(run(t, "../chaos", "go", "list", "-m", "-f", "{{.Dir}}", testsModule))
+	run(t, ".", "go", "mod", "download", testsModule) // go list prints no folder before the download
+	from := strings.TrimSpace(run(t, ".", "go", "list", "-m", "-f", "{{.Dir}}", testsModule))
 	to := filepath.Join(t.TempDir(), "tests")
 	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
 		t.Fatal(err)
