@@ -115,10 +115,16 @@ func startMachine(t testing.TB, h *hosts.Host, f debianVariant, root string, bin
 	m.container = h.Start("machine", "/bin/sh", args...)
 	t.Cleanup(func() {
 		if _, err := m.initPID(); err == nil {
-			proc.CheckCrashes(t, m.Name(), m.Run("journalctl --no-pager -o cat; cat /var/log/limpet*").Stdout)
+			m.checkCrashes()
 		}
 	})
 	return m
+}
+
+// checkCrashes fails the test if a service of the running machine has crashed.
+func (m *Machine) checkCrashes() {
+	m.t.Helper()
+	proc.CheckCrashes(m.t, m.Name(), m.Run("journalctl --no-pager -o cat; cat /var/log/limpet*").Stdout)
 }
 
 // waitBooted waits until the machine's service manager has started all services.
@@ -332,6 +338,7 @@ func rebootWithoutWaiting(all ...*Machine) {
 // Poweroff turns the machine off. It cannot be started again.
 func (m *Machine) Poweroff() {
 	m.t.Helper()
+	m.checkCrashes() // the journal ends with the machine
 	m.Must("systemctl poweroff --no-block")
 	m.container.WaitExit(time.Now(), waitTimeout)
 }

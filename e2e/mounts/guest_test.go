@@ -195,28 +195,18 @@ func eventually(t *testing.T, script, want string) {
 // startMember starts limpet server as a user, and returns a function that stops it as a service manager does.
 func startMember(t *testing.T, user, group uint32, flags ...string) (stop func()) {
 	t.Helper()
-	log, err := os.CreateTemp("", "member")
-	must(t, err)
-	ctx, terminate := context.WithCancel(context.Background())
-	member := exec.CommandContext(ctx, "limpet", append([]string{"server"}, flags...)...)
-	member.Dir, member.Stdout, member.Stderr = "/", log, log
-	member.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: group}}
-	member.Cancel = func() error { return member.Process.Signal(syscall.SIGTERM) }
-	member.WaitDelay = time.Minute
-	must(t, member.Start())
-	t.Cleanup(func() {
-		terminate()
-		if text, _ := os.ReadFile(log.Name()); t.Failed() {
-			t.Logf("log of the member:\n%s", text[max(0, len(text)-4000):])
-		}
-	})
+	member := proc.NewProcess(t, "the member", "limpet")
+	member.Setup = func(cmd *exec.Cmd) {
+		cmd.Dir = "/"
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: user, Gid: group}
+	}
+	member.Launch(append([]string{"server"}, flags...)...)
 	eventually(t, "limpet status --endpoints "+endpoint, "leader")
+
 	return func() {
 		t.Helper()
-		terminate()
-		_ = member.Wait() // it reports the cancellation
-		if status := member.ProcessState.Sys().(syscall.WaitStatus); status.Signal() == syscall.SIGKILL {
-			t.Fatal("the member did not stop, and was killed")
+		if exit := member.Terminate(time.Minute); !exit.Clean(proc.Limpet) {
+			t.Fatalf("the member has ended with %+v", exit)
 		}
 	}
 }

@@ -88,8 +88,16 @@ image() {
 	rm -r "$dir"
 }
 
+# keep_pod_logs links the logs into a second folder, because the kubelet deletes them with their pods.
+keep_pod_logs() {
+	while sleep 1; do
+		cp --archive --link /var/log/pods/. /var/log/all-pods 2>/dev/null || true
+	done
+}
+
 hide_machine
 start_containerd
+keep_pod_logs &
 version=$(kubeadm version -o short | grep -o '^v[0-9.]*')
 image pause:1 '["sh", "-c", "trap exit TERM; sleep 999999 & wait"]' "$tools/bin/busybox" sh sleep
 image busybox:1 '["sh"]' "$tools/bin/busybox" sh httpd wget

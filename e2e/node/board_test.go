@@ -193,8 +193,27 @@ func (b *board) searchLogs(pattern, text string) []string {
 	return found
 }
 
-// checkLogs fails the test if an image was pulled, and keeps the logs of a failed test.
+// podLogPrefix matches what containerd writes before each line of a container.
+var podLogPrefix = regexp.MustCompile(`(?m)^\S+ std(out|err) [FP] `)
+
+// checkCrashes fails the test if a container has crashed, except those of Kubernetes itself.
+func (b *board) checkCrashes() {
+	paths, err := filepath.Glob(filepath.Join(b.logFolder(), "all-pods/*/*/*.log"))
+	must(b.t, err)
+
+	for _, path := range paths {
+		if container := filepath.Base(filepath.Dir(path)); strings.HasPrefix(container, "kube-") {
+			continue
+		}
+		log, err := os.ReadFile(path)
+		must(b.t, err)
+		proc.CheckCrashes(b.t, path, podLogPrefix.ReplaceAllString(string(log), ""))
+	}
+}
+
+// checkLogs fails the test after a crash or a pulled image, and keeps the logs of a failed test.
 func (b *board) checkLogs() {
+	b.checkCrashes()
 	for _, line := range b.searchLogs("containerd.log", "PullImage") {
 		b.t.Errorf("an image was pulled: %s", line)
 	}

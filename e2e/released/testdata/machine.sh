@@ -60,7 +60,12 @@ step() {
 	local code=0
 	echo "--- $topic: ${*:2}"
 	"${@:2}" >/run/output 2>/run/errors 3>&- || code=$?
+	cat /run/errors
 	printf '%s\0' "$topic: ${*:2}" "$code" "$("$1" </run/output)" "$(</run/errors)" >&3
 }
 
 eval "$script"
+
+# The test searches the standard error for crashes.
+systemctl stop limpet
+[ ! -e /run/limpet.log ] || cat /run/limpet.log

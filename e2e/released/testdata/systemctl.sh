@@ -8,7 +8,7 @@ stop() {
 }
 
 start() {
-	setsid limpet server --config-file /etc/limpet/config.yaml &>/run/limpet.log 3>&- &
+	setsid limpet server --config-file /etc/limpet/config.yaml &>>/run/limpet.log 3>&- &
 	echo $! >/run/limpet.pid
 	until etcdctl get ready &>/dev/null; do
 		is_running || {
