@@ -216,6 +216,10 @@ func TestFullAndReadOnlyDisk(t *testing.T) {
 // TestProcessThatDoesNotAnswer has a shell with the argument server hold the lock, and a socket that never answers.
 func TestProcessThatDoesNotAnswer(t *testing.T) {
 	linuxtest.Need(t, "/proc")
+	if exec.Command("/usr/bin/flock", "--no-fork", "--version").Run() != nil {
+		t.Skip("there is no flock of util-linux here")
+	}
+
 	m := newMachine(t, "")
 	m.write("disk/data/lock", "")
 	socket, err := net.Listen("unix", m.dir+"/"+datadir.AdminSocket)
