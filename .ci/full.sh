@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The full tier: all tests, at their long sizes. Each function part_NAME is a part, and may take an hour on two cores.
-# A new part also needs an entry in CONTRIBUTING.md and in the workflow.
+# The full tier: all tests, including the long ones. Each function part_NAME is a part, and may take an hour on two
+# cores. A new part also needs an entry in CONTRIBUTING.md and in the workflow.
 #
 # If parts share a package, one of them runs all tests that the others do not select. So a new test needs no entry here.
 
