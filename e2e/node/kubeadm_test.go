@@ -84,6 +84,9 @@ func TestEtcdPod(t *testing.T) {
 	})
 	b.eventually("the pods still answer", func() error { return b.checkPods("web", "one") })
 	b.deploy("web", "two")
+	for _, line := range b.searchLogs("pods/kube-system_etcd-*/*/*.log", "panic") {
+		t.Errorf("limpet has crashed: %s", line)
+	}
 }
 
 // expectNone returns an error if kubectl get finds an object.

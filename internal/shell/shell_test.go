@@ -11,7 +11,7 @@ import (
 // FuzzCommand lets bash read a text as an argument and as a variable.
 func FuzzCommand(f *testing.F) {
 	if _, err := exec.LookPath("bash"); err != nil {
-		f.Skip("there is no bash here")
+		f.Skip("bash is not installed")
 	}
 
 	for _, text := range []string{"", "/my disk", "it's", "$(id) `id` *", "--a=b c=d", "~", "\x1b[2J\n", "\xff", "ä!"} {

@@ -217,7 +217,7 @@ func TestFullAndReadOnlyDisk(t *testing.T) {
 func TestProcessThatDoesNotAnswer(t *testing.T) {
 	linuxtest.Need(t, "/proc")
 	if exec.Command("/usr/bin/flock", "--no-fork", "--version").Run() != nil {
-		t.Skip("there is no flock of util-linux here")
+		t.Skip("util-linux's flock is not installed")
 	}
 
 	m := newMachine(t, "")
