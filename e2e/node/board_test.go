@@ -200,6 +200,11 @@ var podLogPrefix = regexp.MustCompile(`(?m)^\S+ std(out|err) [FP] `)
 func (b *board) checkCrashes() {
 	paths, err := filepath.Glob(filepath.Join(b.logFolder(), "all-pods/*/*/*.log"))
 	must(b.t, err)
+	current, err := filepath.Glob(filepath.Join(b.logFolder(), "pods/*/*/*.log"))
+	must(b.t, err)
+	if len(paths) == 0 && len(current) > 0 {
+		b.t.Error("board.sh has not kept the logs of the pods")
+	}
 
 	for _, path := range paths {
 		if container := filepath.Base(filepath.Dir(path)); strings.HasPrefix(container, "kube-") {
