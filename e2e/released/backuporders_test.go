@@ -78,6 +78,40 @@ func TestRetiredValuesOfARelease(t *testing.T) {
 	})
 }
 
+// TestBackupEditsOfARelease lets a release change a member's flags from A to B. After the upgrade, the member must
+// still be able to go back to A, although A is a retired value.
+func TestBackupEditsOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withBackupEdits, func(t *testing.T, release string) {
+		members := startMembers(t, release, 2, "--backup-interval=200ms")
+		a, b := backupOrder{folder: t.TempDir()}, backupOrder{folder: t.TempDir()}
+		a.publicKey, a.keyFile = newBackupKeys(t, release)
+		b.publicKey, b.keyFile = newBackupKeys(t, release)
+		restartWithOrder(members[0], a)
+		run(t, release, "backup", "enable", a.folder, "--data-dir="+members[0].DataDir)
+		restartWithOrder(members[0], b)
+		waitOrder(t, members, b)
+
+		const file = ".site/backup/settings-1.json"
+		waitFile(t, members[0].DataDir+file, `"displaced"`)
+		for _, s := range members {
+			waitFile(t, s.DataDir+file, `"edited_since"`)
+		}
+
+		for _, s := range members {
+			s.Kill()
+			s.Use(currentProgram(t))
+		}
+		startAll(t, members)
+		waitOrder(t, members, b)
+		for _, s := range members {
+			waitFile(t, s.DataDir+file, `"edited_since"`)
+		}
+
+		restartWithOrder(members[0], a)
+		waitOrder(t, members, a)
+	})
+}
+
 // TestTakeBackBesideARelease gives an upgraded member the flags A, B and A. A member of a release must follow, and the
 // release must keep A after a downgrade.
 func TestTakeBackBesideARelease(t *testing.T) {

@@ -22,12 +22,7 @@ var intendedDifferences = map[string]string{
 	// Steps of the scripts. The key begins with the release that has the wrong result.
 	withAncestors + " settings: A again":                          "it kept a value that was taken back",
 	withAncestors + " variables: etcdctl get under ETCDCTL_API=2": "get did not find what put had stored",
-
-	withSiteFiles + " settings: rollback: is_as_before": "the rollback kept the new key",
-	withAncestors + " settings: rollback: is_as_before": "the same",
-
-	withSiteFiles + " settings: old flags after an order": "an old install command undid the owner's order",
-	withSiteFiles + " variables: v2 answers":              "it ignored ETCDCTL_API=2, and v0.6.0 obeys it",
+	withAncestors + " settings: rollback: is_as_before":           "the rollback kept the new key",
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 

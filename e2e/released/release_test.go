@@ -23,6 +23,7 @@ var releases = []string{
 	withCompression,
 	withSiteFiles,
 	withAncestors,
+	withBackupEdits,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -40,6 +41,9 @@ const withSiteFiles = "4de6dff0"
 
 // withAncestors is the first release that stores all ancestors of a cluster, and retired values of the backup settings.
 const withAncestors = "c7d293bd"
+
+// withBackupEdits is the first release that stores which edits of the backup settings a member may take back.
+const withBackupEdits = "3171d162"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves

@@ -20,7 +20,8 @@ const scriptTimeout = 5 * time.Minute
 // scriptStep is the result of one command of a script.
 type scriptStep struct{ name, code, output, errors string }
 
-// knownBreaks has, by script, a step that v0.6.0 has broken. The comparison must notice these.
+// knownBreaks has, by script, a step that v0.6.0 has broken and v0.7.0 has corrected. The comparison must notice
+// these. When v0.6.0 is no longer compared, name intended differences of a later release here.
 var knownBreaks = map[string]string{
 	"settings":  "A again",
 	"variables": "etcdctl get under ETCDCTL_API=2",
@@ -60,9 +61,9 @@ func TestScripts(t *testing.T) {
 				}
 			}
 
-			if want := knownBreaks[script]; want != "" && steps[withSiteFiles] != nil {
-				found := strings.Join(compareSteps(steps[withAncestors], steps[withSiteFiles]), "\n")
-				t.Logf("from v0.5.0 to v0.6.0:\n%s", found)
+			if want := knownBreaks[script]; want != "" {
+				found := strings.Join(compareSteps(steps[withBackupEdits], steps[withAncestors]), "\n")
+				t.Logf("from v0.6.0 to v0.7.0:\n%s", found)
 				if !strings.Contains(found, want) {
 					t.Errorf("the comparison misses that v0.6.0 has broken %q", want)
 				}
