@@ -77,19 +77,19 @@ func (p *proposer) awaitAccepted(group uint64, a *acceptedEntry) {
 	p.sendAndUnlock()
 }
 
-// leaveOwnLog is for a leader that has resigned. route must not return toOwnLog any more.
+// leaveOwnLog is for a leader that has resigned in term. route must not return toOwnLog any more.
 //
 // What waits is in no log: entries of other members are refused, and proposals take the new route. What raft has may
 // still be committed by the next leader. Other members are told so at once, and proposals are answered like those
 // that were sent to another leader.
-func (p *proposer) leaveOwnLog() {
+func (p *proposer) leaveOwnLog(term uint64) {
 	p.mu.Lock()
 	for _, a := range p.given {
 		a.answer(ErrLeaderChanged)
 	}
 	for _, b := range p.pending {
 		if b.term == 0 {
-			b.term = p.term()
+			b.term = term
 		}
 	}
 	p.sendAndUnlock()

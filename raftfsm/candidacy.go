@@ -90,8 +90,8 @@ func (e *elector) endElection() {
 	e.setTimeout(0)
 }
 
-// setTimeout sets how long raft waits for votes, and for a hand-over: the election timeout, doubled for each candidacy,
-// and the time of so many syncs. The time after which raft misses a leader stays.
+// setTimeout sets how long raft waits for votes: the election timeout, doubled for each candidacy, and the time of so
+// many syncs. The time after which raft misses a leader stays.
 func (e *elector) setTimeout(syncs time.Duration) {
 	n := e.node
 	doubled := min(n.cfg.ElectionTimeout<<min(e.candidacies.Load(), maxDoublings), maxElectionTimeout)

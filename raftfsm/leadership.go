@@ -1,9 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -11,8 +8,6 @@ import (
 
 	"limpet/internal/point"
 	"limpet/internal/wait"
-	"limpet/raftfsm/internal/pace"
-	"limpet/raftfsm/internal/transport"
 )
 
 // changeTimeout bounds a change of raft's configuration, and a hand-over of leadership.
@@ -57,16 +52,12 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 	}
 }
 
-// applyFirstEntry returns nil when an entry of this member is applied in term. While leadership is
-// being handed over, raft refuses entries. Since the hand-over may fail, applyFirstEntry then tries
-// again.
+// applyFirstEntry returns nil when an entry of this member is applied in term. It tries again as long as raft leads in
+// that term.
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
 		err := awaitFuture(n.ctx, n.raft.Apply(n.fsm.emptyEntry(), 0))
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || n.raft.CurrentTerm() != term {
-			return err
-		}
-		if !wait.Sleep(n.ctx.Done(), readRetryPause) {
+		if err == nil || !n.role.leadsIn(term) || !wait.Sleep(n.ctx.Done(), readRetryPause) {
 			return err
 		}
 	}
@@ -111,40 +102,6 @@ func (n *Node) noteLeader(id uint64, isNew bool) {
 // Leading reports whether this member leads and serves requests. It is false once it has
 // resigned, although raft does not notice that.
 func (n *Node) Leading() bool { return n.role.leading.Load() && !n.role.hasResigned() }
-
-// HandOver hands leadership to the member with the ID to, or to the successor if to is 0. It returns
-// when this member has ceased to lead.
-//
-// During a transfer of leadership, raft refuses all entries and waits for its calls to that member,
-// even if they hang. So HandOver returns an error if the member does not answer, refuses
-// entries, or is in a long call.
-func (n *Node) HandOver(ctx context.Context, to uint64) error {
-	if n.raft.State() != raft.Leader {
-		return ErrNotLeader
-	}
-	n.SendHeld() // else the next leader would give an expired lease its full time again
-	if to == 0 {
-		to = memberID(cmp.Or(n.role.successors(n.raft.CurrentTerm(), 0, n.transport)...)) // raft sends what it lacks
-	}
-	id := serverID(to)
-	if to == 0 || n.role.isWitness(id) || !n.transport.Peer(id).CanTakeCall(ctx, n.cfg.HeartbeatTimeout) {
-		return transport.ErrNoAnswer
-	}
-
-	// After its election timeout, raft takes entries again. The candidate would lack them, and lose.
-	n.elector.setTimeout(pace.HandOverSyncs)
-	defer n.elector.setTimeout(0)
-
-	point.Step(n.cfg.Dir, "hand over")
-	quit, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(n.ctx, cancel)()
-	err := awaitFuture(quit, n.raft.LeadershipTransferToServer(id, raft.ServerAddress(id)))
-	if errors.Is(err, raft.ErrRaftShutdown) && ctx.Err() != nil {
-		return ctx.Err()
-	}
-	return err
-}
 
 // NoteGreeting tells the node that a member has connected. If that member was unreachable, a leader calls it at once.
 func (n *Node) NoteGreeting(member uint64) {

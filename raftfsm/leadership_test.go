@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -12,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/testbed/sim"
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/transport"
 	"limpet/testtime"
 )
@@ -60,9 +63,9 @@ func TestHandOverToUnreachableMember(t *testing.T) {
 	})
 }
 
-// TestFirstEntryDuringAHandOver checks that a new leader commits the first entry of its term after
-// a failed hand-over, although raft refuses entries during the hand-over.
-func TestFirstEntryDuringAHandOver(t *testing.T) {
+// TestFirstEntryIsRepeated checks that a new leader commits the first entry of its term, although raft refuses entries
+// for a while.
+func TestFirstEntryIsRepeated(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		c := newCluster(t, network, 3, nil)
@@ -114,8 +117,7 @@ func TestSameLeaderAgain(t *testing.T) {
 	})
 }
 
-// TestNoHandOverToAMemberThatRefusesEntries checks that raft is not asked. It would refuse all writes for an election
-// timeout, and after a second attempt until its next call to that member.
+// TestNoHandOverToAMemberThatRefusesEntries has a member that answers, but could not be elected.
 func TestNoHandOverToAMemberThatRefusesEntries(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
@@ -157,5 +159,74 @@ func TestTargetOfAHandOverLosesPower(t *testing.T) {
 			t.Error("the hand-over has succeeded")
 		}
 		leader.wantWriteSoon("new")
+	})
+}
+
+// TestHandOverToAMemberThatCatchesUp moves leadership twice to such a member. With raft's own transfer, the leader
+// would refuse all entries when it is elected again (raft#696).
+func TestHandOverToAMemberThatCatchesUp(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, behind := c.leaderAndFollower()
+		c.isolate(behind.id)
+		for range 400 {
+			leader.put("k", strings.Repeat("v", 30000))
+		}
+
+		network.SetLine(leader.host, behind.host, sim.Line{BytesPerSecond: 1500 << 10})
+		c.isolate()
+		last := behind.raft.LastIndex()
+		testtime.Until(t, "the first entries", func() bool { return behind.raft.LastIndex() > last+1 })
+		for range 2 {
+			result := make(chan error)
+			go func() { result <- leader.HandOver(t.Context(), behind.id) }() // Owner: the test, which waits for it.
+			time.Sleep(shortTimeout / 10)
+			began := time.Now()
+			leader.put("k", "during the attempt")
+			if took := time.Since(began); took > shortTimeout/2 {
+				t.Errorf("a write has waited for %v of simulated time", took)
+			}
+			if err := <-result; err == nil {
+				t.Fatal("a member that lacks megabytes has become the leader")
+			}
+		}
+
+		c.isolate(leader.id)
+		time.Sleep(20 * time.Second)
+		c.isolate()
+		time.Sleep(20 * time.Second)
+		if c.leader() != leader {
+			c.handOverTo(leader)
+		}
+		behind.wantWriteSoon("new")
+	})
+}
+
+// TestHandOverFailsNoWrite has clients at each member.
+func TestHandOverFailsNoWrite(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 5, nil)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for _, p := range c.members {
+			p.setSyncTime(time.Duration(p.id) * 10 * time.Millisecond)
+			// Owner: the test; ends with ctx.
+			wg.Go(func() {
+				for wait.Sleep(ctx.Done(), 7*time.Millisecond) {
+					if _, err := p.tryPut(t.Context(), "k", "v"); err != nil {
+						t.Errorf("a write at member %d: %v", p.id, err)
+					}
+				}
+			})
+		}
+
+		for range 5 {
+			time.Sleep(shortTimeout)
+			c.handOverTo(c.members[c.leader().id%5+1])
+		}
 	})
 }

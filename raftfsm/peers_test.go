@@ -128,7 +128,7 @@ func TestLeaveOwnLog(t *testing.T) {
 		want("an entry of an earlier term", <-ofOldTerm, ErrNotLeader)
 
 		left.Store(true)
-		p.leaveOwnLog()
+		p.leaveOwnLog(p.term())
 		want("a waiting entry", <-otherWaiting, ErrNotLeader)
 		want("an entry in the write", <-otherInWrite, ErrLeaderChanged)
 		put()

@@ -35,7 +35,7 @@ func (e *elector) works() bool {
 }
 
 // watchProgress hands leadership over if this member makes no progress and another one would. raft notices only
-// missing heartbeats, and its own hand-over needs the disk and the line that may be the cause.
+// missing heartbeats.
 func (e *elector) watchProgress() {
 	n := e.node
 	for {
@@ -54,7 +54,7 @@ func (e *elector) watchProgress() {
 			}
 			if to := e.findSuccessor(term, stalled); to != "" {
 				if still, why := e.stalledFor(began, true); still >= stalled && mayResign() {
-					e.resign(term, to, why)
+					e.giveWay(term, to, why)
 				}
 				break
 			}
@@ -183,14 +183,3 @@ func enoughAgree[T any](ctx context.Context, within time.Duration, needed int, a
 	return needed == 0
 }
 
-// resign ends this member's leadership in term, and asks another member to start an election.
-func (e *elector) resign(term uint64, to raft.ServerID, why string) {
-	n := e.node
-	n.role.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
-	n.transport.ResetPeers()
-	n.proposer.leaveOwnLog()
-	n.log.Warn(why+"; handing leadership over", "to", string(to))
-	if err := n.transport.AskToCampaign(to); err != nil {
-		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)
-	}
-}

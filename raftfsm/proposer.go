@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -117,6 +118,7 @@ type proposer struct {
 	maxUnapplied int // beyond it, the log has a backlog: raft keeps these entries in memory
 	maxSize      int
 	timeout      time.Duration // after this time a proposal is answered with an error
+	isPaused     atomic.Bool   // raft gets no entries, since leadership is being handed over
 
 	// mu guards the fields below.
 	mu          sync.Mutex
@@ -279,7 +281,7 @@ func (p *proposer) waitingBytesLocked() int {
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 	unapplied, age := p.unapplied(), time.Since(p.groupAt)
 	switch {
-	case p.writing, unapplied > p.maxUnapplied:
+	case p.writing, p.isPaused.Load(), unapplied > p.maxUnapplied:
 	case unapplied > p.waitingBytesLocked() && age < checkInterval: // too small to be worth a sync of its own yet
 	default:
 		if left := p.holdLeftLocked(); left > 0 {

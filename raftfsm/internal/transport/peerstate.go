@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"context"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -102,31 +101,6 @@ func (p *Peer) awaitAnswer(patience time.Duration) bool {
 		p.changed.Wait()
 	}
 	return true
-}
-
-// CanTakeCall reports whether the member has answered within patience and can be called now. If it
-// is in a call, or has refused the last entries, CanTakeCall waits for the end of that, up to
-// patience and no longer than ctx. On a busy cluster one call follows the other, so the end of a short one is enough.
-func (p *Peer) CanTakeCall(ctx context.Context, patience time.Duration) bool {
-	p.mu.Lock()
-	matchBefore := p.match
-	p.mu.Unlock()
-
-	for end := time.Now().Add(patience); ; time.Sleep(patience / 100) {
-		p.mu.Lock()
-		answers, takesEntries := time.Since(p.newestAnswer) <= patience, p.match > 0
-		keepsUp := p.match > matchBefore && p.writeTime < patience
-		isFree := len(p.calling) == 0 || keepsUp
-		p.mu.Unlock()
-		switch {
-		case !answers:
-			return false
-		case isFree && takesEntries && p.openImages.Load() == 0:
-			return true
-		case ctx.Err() != nil, time.Now().After(end):
-			return false
-		}
-	}
 }
 
 // isInterrupted reports whether nothing may be sent to the member any more, since raft ends.

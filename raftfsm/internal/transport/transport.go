@@ -359,26 +359,20 @@ func (t *Transport) fastestBy(
 // maxTimeoutNow bounds the call that makes another member start an election. Its answer needs no disk.
 const maxTimeoutNow = time.Second
 
-// TimeoutNow implements raft.Transport. A leader that hands over refuses all entries until this call returns, even if
-// the other member has lost power.
-func (t *Transport) TimeoutNow(
-	id raft.ServerID, at raft.ServerAddress, req *raft.TimeoutNowRequest, _ *raft.TimeoutNowResponse,
-) error {
+// AskToCampaign makes another member start an election, in which the voters disregard their current leader. Writes wait
+// until it returns, even if the other member has lost power.
+func (t *Transport) AskToCampaign(id raft.ServerID) error {
+	req := &raft.TimeoutNowRequest{RPCHeader: t.header()}
 	result := make(chan error, 1)
 	// Owner: the transport below; ends with the answer, or with its timeout.
-	go func() { result <- t.Transport.TimeoutNow(id, at, req, new(raft.TimeoutNowResponse)) }()
+	go func() { result <- t.Transport.TimeoutNow(id, raft.ServerAddress(id), req, new(raft.TimeoutNowResponse)) }()
+
 	select {
 	case err := <-result:
 		return err
 	case <-time.After(maxTimeoutNow):
 		return ErrNoAnswer
 	}
-}
-
-// AskToCampaign makes another member start an election, in which the voters disregard their current leader.
-func (t *Transport) AskToCampaign(id raft.ServerID) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: t.header()}
-	return t.TimeoutNow(id, raft.ServerAddress(id), req, new(raft.TimeoutNowResponse))
 }
 
 // StartElection makes raft start an election, as it does when a leader hands over to this member.

@@ -1,0 +1,133 @@
+package raftfsm
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/internal/point"
+	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/transport"
+)
+
+// A leader hands over in one way: it resigns, and asks its successor to start an election. raft's own transfer is not
+// used. A second one to a member that is catching up blocks a goroutine of raft, which then refuses all entries
+// (raft#696). It also needs the disk and the link that may be the reason for a hand-over.
+
+// handOverPoll is the time between two checks during a hand-over. Writes wait meanwhile.
+const handOverPoll = time.Millisecond
+
+var errHandingOver = errors.New("raftfsm: leadership is already being handed over")
+
+// HandOver hands leadership to the member with the ID to, or to the one with the most entries if to is 0. It returns
+// nil when a newer term has begun. This member stays the leader if the other one does not answer, or does not
+// catch up within an election timeout and the time of some syncs.
+func (n *Node) HandOver(ctx context.Context, to uint64) error {
+	term := n.raft.CurrentTerm()
+	if !n.role.leadsIn(term) || n.role.hasResigned() {
+		return ErrNotLeader
+	}
+
+	n.SendHeld() // else the next leader would give an expired lease its full time again
+	if to == 0 {
+		to = memberID(cmp.Or(n.role.successors(term, 0, n.transport)...))
+	}
+	id := serverID(to)
+	if to == 0 || n.role.isWitness(id) {
+		return transport.ErrNoAnswer
+	}
+
+	// Writes go on until the member is close behind, so an attempt with one that is not costs nothing.
+	last := n.raft.LastIndex()
+	if err := n.elector.awaitMatch(ctx, term, id, func(match uint64) bool { return match >= last }); err != nil {
+		return err
+	}
+	if err := n.elector.passOn(ctx, term, id); err != nil {
+		return err
+	}
+
+	// The successor may need this member's vote, and the caller may be about to stop the member.
+	return n.elector.await(ctx, func() (bool, error) { return n.raft.CurrentTerm() > term, nil })
+}
+
+// passOn keeps new entries back until the member has the whole log, which it needs to be elected. Then it asks the
+// member to start an election, and resigns. If the member refuses, the entries go to this member's log after all.
+func (e *elector) passOn(ctx context.Context, term uint64, to raft.ServerID) error {
+	n := e.node
+	if n.proposer.isPaused.Swap(true) {
+		return errHandingOver
+	}
+	defer n.proposer.send()
+	defer n.proposer.isPaused.Store(false)
+
+	point.Step(n.cfg.Dir, "hand over")
+	hasAll := func(match uint64) bool {
+		return n.role.leading.Load() && !n.proposer.hasUnapplied() && match >= n.raft.LastIndex()
+	}
+	if err := e.awaitMatch(ctx, term, to, hasAll); err != nil {
+		return err
+	}
+	if err := n.transport.AskToCampaign(to); err != nil {
+		return err
+	}
+
+	e.resign(term)
+	return nil
+}
+
+// awaitMatch returns nil when isEnough accepts the index up to which a member has the log of this leader of term.
+func (e *elector) awaitMatch(ctx context.Context, term uint64, id raft.ServerID, isEnough func(uint64) bool) error {
+	n := e.node
+	return e.await(ctx, func() (bool, error) {
+		match, follows := n.transport.Peer(id).Following(term, time.Now().Add(-n.cfg.HeartbeatTimeout))
+		switch {
+		case !n.role.leadsIn(term) || n.role.hasResigned():
+			return false, ErrNotLeader
+		case !follows:
+			return false, transport.ErrNoAnswer
+		}
+		return isEnough(match), nil
+	})
+}
+
+// await waits for one step of a hand-over, until isDone returns true or an error.
+func (e *elector) await(ctx context.Context, isDone func() (bool, error)) error {
+	n := e.node
+	end := time.Now().Add(n.cfg.ElectionTimeout + pace.HandOverSyncs*min(n.logs.NewestWriteTime(), SlowSync))
+	for {
+		done, err := isDone()
+		switch {
+		case done || err != nil:
+			return err
+		case time.Now().After(end):
+			return transport.ErrNoAnswer
+		case n.ctx.Err() != nil:
+			return ErrStopped
+		case !wait.Sleep(ctx.Done(), handOverPoll):
+			return ctx.Err()
+		}
+	}
+}
+
+// giveWay is the hand-over of a leader that makes no progress. It waits for nothing, and resigns before it asks for the
+// election: its raft may not notice the next term.
+func (e *elector) giveWay(term uint64, to raft.ServerID, why string) {
+	n := e.node
+	e.resign(term)
+	n.log.Warn(why+"; handing leadership over", "to", string(to))
+	if err := n.transport.AskToCampaign(to); err != nil {
+		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)
+	}
+}
+
+// resign ends this member's leadership in term.
+func (e *elector) resign(term uint64) {
+	n := e.node
+	n.role.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
+	n.transport.ResetPeers()
+	n.proposer.leaveOwnLog(term)
+}
