@@ -26,10 +26,11 @@ const pollPause = CandidateDelay / portChecks
 // elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
 // member if its disk is slow or it makes no progress.
 type elector struct {
-	node       *Node
-	commits    pace.Standstill // of the commit index, while this member leads
-	diskIsSlow chan struct{}   // of capacity 1; a value means that the disk has become slow
-	writeHangs chan struct{}   // of capacity 1; a value means that a write has run for hangTime
+	node        *Node
+	commits     pace.Standstill // of the commit index, while this member leads
+	firstCommit pace.Standstill // see awaitsFirstCommitFor
+	diskIsSlow  chan struct{}   // of capacity 1; a value means that the disk has become slow
+	writeHangs  chan struct{}   // of capacity 1; a value means that a write has run for hangTime
 
 	testsDisk   atomic.Bool                             // the write of diskAnswers runs
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection

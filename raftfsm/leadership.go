@@ -56,6 +56,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 // that term.
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
+		n.proposer.noteEntry()
 		err := awaitFuture(n.ctx, n.raft.Apply(n.fsm.emptyEntry(), 0))
 		if err == nil || !n.role.leadsIn(term) || !wait.Sleep(n.ctx.Done(), readRetryPause) {
 			return err

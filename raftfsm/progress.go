@@ -17,6 +17,9 @@ import (
 const (
 	// maxImageDelay is how long a leader may take to begin an image. It flushes its database first.
 	maxImageDelay = 20 * time.Second
+	// maxFirstCommitStandstill is how long a new leader may neither commit nor bring a member further. The largest call
+	// takes so long on the slowest link.
+	maxFirstCommitStandstill = 35 * time.Second
 	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
 	leftBehindAfter = 3 * time.Second
 )
@@ -46,6 +49,8 @@ func (e *elector) watchProgress() {
 		case <-time.After(wait.UntilTick(n.cfg.ElectionTimeout)):
 		}
 		term, began := n.raft.CurrentTerm(), time.Now()
+		e.giveWayIfRefused(term)
+
 		mayResign := func() bool { return n.role.leadsIn(term) && !n.role.hasResigned() && len(n.role.voters()) > 2 }
 		for mayResign() && n.ctx.Err() == nil {
 			stalled, _ := e.stalledFor(began, false) // the line to a witness may be metered
@@ -63,6 +68,38 @@ func (e *elector) watchProgress() {
 	}
 }
 
+// giveWayIfRefused hands leadership over if raft stores no entries although the disk works. Any follower will do, since
+// this member can still vote, and has served no write meanwhile.
+func (e *elector) giveWayIfRefused(term uint64) {
+	n := e.node
+	isRefused := n.proposer.unwrittenFor() > 2*n.cfg.ElectionTimeout && n.logs.CurrentWriteTime() == 0 && e.works()
+	if !isRefused || !n.role.leadsIn(term) || n.role.hasResigned() {
+		return
+	}
+
+	if ids := n.role.successors(term, n.snaps.Index.Load(), n.transport); len(ids) > 0 {
+		e.giveWay(term, ids[0], "raft on this member accepts no entries")
+	}
+}
+
+// awaitsFirstCommitFor returns for how long this member has led without serving, while no other member has stored
+// anything. A new leader may have much to send first, and an image has its own time limits.
+func (e *elector) awaitsFirstCommitFor() time.Duration {
+	n := e.node
+	stored, isWaiting := n.raft.CurrentTerm(), !n.role.leading.Load() // with the term, no earlier wait counts
+	for _, p := range n.Progress() {
+		stored += p.Match
+		isWaiting = isWaiting && p.Transfer.Bytes == 0
+	}
+
+	goal := stored
+	if isWaiting {
+		goal++
+	}
+	e.firstCommit.Note(stored, goal)
+	return e.firstCommit.At(stored)
+}
+
 // stalledFor returns for how long this leader has made no progress, and why; 0 if all is well. A cause whose start is
 // unknown counts from began.
 func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration, why string) {
@@ -73,6 +110,7 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 		e.commits.Excuse(pace.LineTime(min(n.logs.UnappliedBytes(), 2*maxBatchBytes)))
 	}
 	timeToCommit := 2*n.cfg.ElectionTimeout + e.commits.Excused()
+	firstCommit := e.awaitsFirstCommitFor()
 	isAsked := func(s Server) bool { return askWitness || !s.Witness }
 	switch opening := n.snaps.Opening.Load(); {
 	case n.logs.WriteHangs():
@@ -81,8 +119,10 @@ func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration,
 		return n.pace.Applying(), "this member applies no entries"
 	case n.DiskErr() != nil:
 		return max(time.Since(began), 1), "the disk of this member fails"
-	case n.role.leading.Load() && e.commits.At(committed) >= timeToCommit: // a new leader may have much to send first
+	case n.role.leading.Load() && e.commits.At(committed) >= timeToCommit:
 		return e.commits.At(committed), "this member commits no entries"
+	case firstCommit >= maxFirstCommitStandstill:
+		return firstCommit, "this member was elected, but commits no entries"
 	case !n.role.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
 		return max(time.Since(began), 1), "this member was elected, but has not started to serve"
 	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.role.otherVoters()) > 1: // a third has it

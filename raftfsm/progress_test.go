@@ -2,7 +2,9 @@ package raftfsm
 
 import (
 	"errors"
+	"fmt"
 	"os"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -201,19 +203,23 @@ func TestMemberThatReceivesALargeEntryIsNotLeftBehind(t *testing.T) {
 	})
 }
 
+// losingEntries returns a transport on which all calls with entries time out while the member's ID is in bad.
+func losingEntries(cfg *Config, bad *atomic.Uint64) badLine {
+	return badLine{cfg.Transport.(*raft.NetworkTransport), func(uint64, int) error {
+		if cfg.MemberID != bad.Load() {
+			return nil
+		}
+		time.Sleep(callTimeout)
+		return os.ErrDeadlineExceeded
+	}}
+}
+
 func TestLeaderThatCommitsNothingHandsOverUnderLoad(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		var bad atomic.Uint64
-		leader, follower := newCluster(t, network, 3, func(cfg *Config) {
-			cfg.Transport = badLine{cfg.Transport.(*raft.NetworkTransport), func(uint64, int) error {
-				if cfg.MemberID != bad.Load() {
-					return nil
-				}
-				time.Sleep(callTimeout)
-				return os.ErrDeadlineExceeded
-			}}
-		}).leaderAndFollower()
+		c := newCluster(t, network, 3, func(cfg *Config) { cfg.Transport = losingEntries(cfg, &bad) })
+		leader, follower := c.leaderAndFollower()
 		bad.Store(leader.id)
 		follower.wantWriteSoon(strings.Repeat("x", 80<<10))
 	})
@@ -256,5 +262,57 @@ func TestFormerLeaderSendsNoHeartbeats(t *testing.T) {
 		if !errors.Is(err, transport.ErrDeposed) {
 			t.Errorf("got %v, want the heartbeat to be refused", err)
 		}
+	})
+}
+
+// refuseEntries makes the member's raft refuse each entry from now on, as after raft#696.
+func (p *peerMember) refuseEntries() {
+	flag := reflect.ValueOf(p.raft).Elem().FieldByName("leaderState").FieldByName("leadershipTransferInProgress")
+	atomic.StoreInt32((*int32)(flag.Addr().UnsafePointer()), 1)
+}
+
+// TestLeaderWhoseRaftRefusesEntriesGivesWay also has two voters, where the successor needs that member's vote.
+func TestLeaderWhoseRaftRefusesEntriesGivesWay(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		for _, hasServed := range []bool{true, false} {
+			t.Run(fmt.Sprintf("members=%d,served=%t", size, hasServed), func(t *testing.T) {
+				t.Parallel()
+				sim.Run(t, func(t *testing.T, network *sim.Network) {
+					c := newCluster(t, network, size, nil)
+					bad, other := c.leaderAndFollower()
+					if !hasServed {
+						bad, other = other, bad
+					}
+
+					bad.refuseEntries()
+					if !hasServed {
+						if err := other.HandOver(t.Context(), bad.id); err != nil {
+							t.Fatal(err)
+						}
+						testtime.Until(t, "the election", func() bool { return other.Leader() == bad.id })
+					}
+
+					other.wantWriteSoon("new")
+					bad.wantWriteSoon("as a follower")
+				})
+			})
+		}
+	}
+}
+
+// TestNewLeaderThatCommitsNothingGivesWay has a link that carries votes, heartbeats and questions, but no entries.
+func TestNewLeaderThatCommitsNothingGivesWay(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var bad atomic.Uint64
+		c := newCluster(t, network, 3, func(cfg *Config) { cfg.Transport = losingEntries(cfg, &bad) })
+		leader, follower := c.leaderAndFollower()
+		bad.Store(follower.id)
+		if err := leader.HandOver(t.Context(), follower.id); err != nil {
+			t.Fatal(err)
+		}
+
+		time.Sleep(maxFirstCommitStandstill)
+		leader.wantWriteSoon("new")
 	})
 }

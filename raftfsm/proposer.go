@@ -143,6 +143,8 @@ type proposer struct {
 	groupAt  time.Time        // when raft got it
 	writing  bool             // since then, the log was not written and that group has not failed
 
+	unwrittenSince time.Time // when raft got the first entry since the last write of the log; zero if it got none
+
 	ctx    context.Context // ends when the proposer is closed
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -239,7 +241,25 @@ func (p *proposer) send() {
 func (p *proposer) logWritten() {
 	p.mu.Lock()
 	p.writing = false
+	p.unwrittenSince = time.Time{}
 	p.sendAndUnlock()
+}
+
+// noteEntry must be called before raft gets an entry that is in no group.
+func (p *proposer) noteEntry() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unwrittenSince = cmp.Or(p.unwrittenSince, time.Now())
+}
+
+// unwrittenFor returns for how long raft has had entries and has written none. It may have refused them.
+func (p *proposer) unwrittenFor() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.unwrittenSince.IsZero() {
+		return 0
+	}
+	return time.Since(p.unwrittenSince)
 }
 
 // sendAndUnlock is send for a caller that holds mu. It calls raft without the lock.
@@ -296,6 +316,7 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 	if own != nil || len(others) > 0 {
 		p.group++
 		p.groupAt, p.writing = time.Now(), true
+		p.unwrittenSince = cmp.Or(p.unwrittenSince, p.groupAt)
 	}
 	if own != nil {
 		own.group = p.group
