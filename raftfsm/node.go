@@ -198,7 +198,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 
 	logs := n.logs.View(snaps.Index.Load, n.role.endRaftGoroutine, n.cfg.queueBytes())
 	stable := n.logs.Stable(n.ctx, n.log)
-	if len(n.cfg.Bootstrap) > 0 && last == 0 && n.logs.Term() == 0 {
+	if len(n.cfg.Bootstrap) > 0 && last == 0 && !snaps.HasHadElection() {
 		noTerm := raft.NewInmemStore() // the log stores the first term with the configuration
 		err := raft.BootstrapCluster(conf, n.logs, noTerm, snaps, n.transport, logdir.AllVoting(n.cfg.Bootstrap))
 		if err != nil && !errors.Is(err, raft.ErrCantBootstrap) {

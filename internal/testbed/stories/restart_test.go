@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,4 +59,41 @@ func testOthersRefuseARemovedMember(t *testing.T, network *sim.Network) {
 	if !errors.Is(err, cluster.ErrRemoved) {
 		t.Errorf("got %v", err)
 	}
+}
+
+// TestKillDuringTheFirstStart ends a sole member before each write of its first start in turn. No write follows.
+func TestKillDuringTheFirstStart(t *testing.T) {
+	t.Parallel()
+	for writes, wasKilled := int64(0), true; wasKilled && !t.Failed(); writes++ {
+		sim.Run(t, func(t *testing.T, network *sim.Network) { wasKilled = killFirstStart(t, network, writes) })
+	}
+}
+
+// killFirstStart returns false if the member has served before it had made so many writes.
+func killFirstStart(t *testing.T, network *sim.Network, writes int64) (wasKilled bool) {
+	s := newStory(t, network, shape{name: "one", members: 1}, 1)
+	defer s.end()
+	var seen atomic.Int64
+	network.OnPoint(func(p sim.Point) {
+		if isWrite(p) && seen.Add(1) == writes+1 {
+			s.step("kill before: %s", p.Name())
+			p.Host.Kill()
+		}
+	})
+
+	s.startFounders()
+	b := s.boards[0]
+	canWrite := func() bool { return s.do(s.clientsCtx, b, call{kind: put, key: "k0"}).answered }
+	s.await(progressLimit, "the kill or a write", func() bool { return b.host.IsKilled() || canWrite() })
+	if !b.host.IsKilled() {
+		return false
+	}
+
+	b.stop()
+	s.start(b)
+	s.await(progressLimit, "a write after the second start", canWrite)
+	if s.logs.Has("the data is lost") {
+		s.violation("the log says that data is lost")
+	}
+	return true
 }

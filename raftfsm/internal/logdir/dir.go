@@ -86,6 +86,10 @@ func (d *Dir) Prepare() (last uint64, err error) {
 	return max(last, snapshot), d.Logs.CheckReadable(applied)
 }
 
+// HasHadElection reports whether this member has seen a term in which it could vote or acknowledge an entry. Term 1 has
+// neither: a founder stores it just before its first entry, and a crash may come between the two.
+func (d *Dir) HasHadElection() bool { return d.Logs.Term() > 1 }
+
 // WarnIfLogLost logs why a member with an empty log waits for a leader, if it had a log before. It
 // recognises this by raft's term, which is always synced, and by Config.WasMember, in case the
 // whole folder is missing. Such a member does not found its cluster again, since other members may
@@ -94,7 +98,7 @@ func (d *Dir) WarnIfLogLost() {
 	if d.Logs.Lost() != (raftlog.Position{}) {
 		return // a repair has emptied it, and has logged that
 	}
-	if d.Logs.Term() == 0 && !d.cfg.WasMember {
+	if !d.HasHadElection() && !d.cfg.WasMember {
 		return
 	}
 	d.cfg.Logger.Warn("the raft log is empty, although this member was in a cluster: a power cut has removed its "+
