@@ -20,6 +20,8 @@ const (
 	// maxFirstCommitStandstill is how long a new leader may neither commit nor bring a member further. The largest call
 	// takes so long on the slowest link.
 	maxFirstCommitStandstill = 35 * time.Second
+	// testWriteSyncs is how many writes of the log a test write may take. Its new file needs a commit of the journal.
+	testWriteSyncs = 3
 	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
 	leftBehindAfter = 3 * time.Second
 )
@@ -168,19 +170,22 @@ func (e *elector) answer(from raft.ServerID, q transport.Question) bool {
 	return n.role.isVoter() && !n.lost.areMissing() && e.quorumCanFollow(q.Stalled, isAsked)
 }
 
-// diskAnswers reports whether a test write ends before it counts as hanging. A stalled leader sends no entries, so the
-// log does not show whether this member's disk has become busy, too.
+// diskAnswers reports whether a test write ends before it counts as hanging, or is no slower than usual for this disk.
+// A stalled leader sends no entries, so the log does not show whether this member's disk has become busy, too.
 func (e *elector) diskAnswers() bool {
 	n := e.node
 	if e.testsDisk.Swap(true) {
 		return false
 	}
 
-	return enoughAgree(n.ctx, n.cfg.hangTime(), 1, []string{n.cfg.Dir}, func(dir string) bool {
+	limit := max(n.cfg.hangTime(), testWriteSyncs*n.logs.NewestWriteTime())
+	return enoughAgree(n.ctx, limit, 1, []string{n.cfg.Dir}, func(dir string) bool {
 		defer e.testsDisk.Store(false)
 		began := time.Now()
 		fileutil.SyncTime(dir)
-		n.pace.NotePause(time.Since(began))
+		if took := time.Since(began); took >= limit {
+			n.pace.NotePause(took)
+		}
 		return true
 	})
 }

@@ -248,3 +248,23 @@ func TestLeaderStaysIfOtherCardsPauseJustAfterIt(t *testing.T) {
 		leader.wantToLead(term)
 	})
 }
+
+// TestSteadySlowCardsReplaceAStalledLeader has syncs that are just longer than a write may take on a fast disk.
+func TestSteadySlowCardsReplaceAStalledLeader(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, withDefaultTimeouts)
+		leader, _ := c.leaderAndFollower()
+		for _, p := range c.members {
+			p.setSyncTime(pace.PauseTime + 10*time.Millisecond)
+		}
+		leader.put("k", "slow")
+
+		leader.host.PauseCard(time.Hour)
+		leader.startPut("hangs")
+		time.Sleep(pace.BusyPatience * 3 / 4)
+		if leader.Leading() {
+			t.Error("the other members wait as if their cards were busy")
+		}
+	})
+}
