@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"limpet/e2e/proc"
+	"limpet/internal/testbed/poorlink/netns"
 )
 
 // Host is one machine in a Net: a network namespace with a loopback interface and eth0.
@@ -17,7 +18,7 @@ type Host struct {
 	net       *Net
 	number    int
 	name      string
-	namespace *namespace
+	namespace *netns.Namespace
 	addr      atomic.Pointer[netip.Addr]
 	disk      *Disk // nil if the host has none
 }
@@ -49,7 +50,7 @@ func (h *Host) Start(name, path string, args ...string) *Process {
 func (h *Host) Exec(path string, args ...string) proc.Result {
 	h.net.t.Helper()
 	var result proc.Result
-	err := h.namespace.do(func() error {
+	err := h.namespace.Do(func() error {
 		result = proc.Command{Path: path, Args: args}.Run(h.net.t)
 		return nil
 	})
@@ -61,19 +62,12 @@ func (h *Host) Exec(path string, args ...string) proc.Result {
 
 // Do calls f on a thread in the host's network namespace. Programs that f itself starts run on the host;
 // those that its goroutines start do not.
-func (h *Host) Do(f func() error) error { return h.namespace.do(f) }
+func (h *Host) Do(f func() error) error { return h.namespace.Do(f) }
 
 // DialContext opens a connection from the host, which also reaches servers on the host's loopback. It may be
 // called concurrently. The address must be numeric, because names would be looked up outside the namespace.
-func (h *Host) DialContext(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	if _, err := netip.ParseAddrPort(addr); err != nil {
-		return nil, fmt.Errorf("dial from %s: %w", h.name, err)
-	}
-	err = h.namespace.do(func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-		return err
-	})
-	return conn, err
+func (h *Host) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	return h.namespace.DialContext(ctx, network, addr)
 }
 
 // Readdress replaces all addresses of the host by ip while its programs run. The hub gets the address .1 of
@@ -114,7 +108,7 @@ func (p *Process) Launch(args ...string) {
 		p.Path = "/bin/sh"
 		args = append([]string{"-c", enterGroup, p.host.disk.group.procsFile(), p.path}, args...)
 	}
-	err := p.host.namespace.do(func() error {
+	err := p.host.namespace.Do(func() error {
 		p.Process.Launch(args...)
 		return nil
 	})

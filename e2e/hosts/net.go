@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/testbed/poorlink/netns"
 )
 
 // FirstSubnet is the subnet, 10.77.1.0/24, in which the hosts of a new Net begin. All Nets can use the same
@@ -28,7 +30,7 @@ const prefixBits = 24
 // the test's goroutine.
 type Net struct {
 	t      testing.TB
-	hub    *namespace
+	hub    *netns.Namespace
 	hosts  []*Host
 	filter filter
 }
@@ -66,16 +68,16 @@ func requirePrograms(t testing.TB, programs ...string) {
 	}
 }
 
-func (n *Net) newNamespace() *namespace {
+func (n *Net) newNamespace() *netns.Namespace {
 	n.t.Helper()
-	s, err := newNamespace()
+	s, err := netns.New()
 	if errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSYS) || errors.Is(err, unix.EINVAL) {
 		n.t.Skipf("network namespaces are not allowed here: %v", err)
 	}
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	n.t.Cleanup(s.close)
+	n.t.Cleanup(s.Close)
 	return s
 }
 
@@ -83,7 +85,7 @@ func (n *Net) newHost(i int) *Host {
 	n.t.Helper()
 	h := &Host{net: n, number: i, name: fmt.Sprintf("h%d", i), namespace: n.newNamespace()}
 	n.ip(n.hub,
-		fmt.Sprintf("link add %s type veth peer name eth0 netns %s", h.name, h.namespace.path()),
+		fmt.Sprintf("link add %s type veth peer name eth0 netns %s", h.name, h.namespace.Path()),
 		fmt.Sprintf("link set %s master br0", h.name), fmt.Sprintf("link set %s up", h.name))
 	n.ip(h.namespace, "link set lo up", "link set eth0 up")
 	return h
@@ -98,15 +100,7 @@ func (n *Net) Hosts() []*Host { return n.hosts }
 // DialContext opens a connection from the hub, where the clients of a test run. The address must be numeric,
 // because names would be looked up outside the namespace.
 func (n *Net) DialContext(ctx context.Context, network, addr string) (net.Conn, error) {
-	if _, err := netip.ParseAddrPort(addr); err != nil {
-		return nil, fmt.Errorf("dial from the hub: %w", err)
-	}
-	var conn net.Conn
-	err := n.hub.do(func() (err error) {
-		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
-		return err
-	})
-	return conn, err
+	return n.hub.DialContext(ctx, network, addr)
 }
 
 // Listen opens a listener in the hub, on a port that the kernel chooses. It is closed when the test ends.
@@ -116,7 +110,7 @@ func (n *Net) Listen() net.Listener {
 	hub := n.hosts[0].IP().As4()
 	hub[3] = 1
 	var l net.Listener
-	err := n.hub.do(func() (err error) {
+	err := n.hub.Do(func() (err error) {
 		l, err = net.Listen("tcp4", netip.AddrPortFrom(netip.AddrFrom4(hub), 0).String())
 		return err
 	})
@@ -220,19 +214,21 @@ func (n *Net) flushNeighbours() {
 }
 
 // ip runs commands of iproute2 in namespace s.
-func (n *Net) ip(s *namespace, commands ...string) {
+func (n *Net) ip(s *netns.Namespace, commands ...string) {
 	n.t.Helper()
-	n.run(s, strings.Join(commands, "\n")+"\n", "ip", "-batch", "-")
+	if err := s.Configure(commands...); err != nil {
+		n.t.Fatal(err)
+	}
 }
 
 // run runs a short command in namespace s. The test fails if the command does.
-func (n *Net) run(s *namespace, input, name string, args ...string) {
+func (n *Net) run(s *netns.Namespace, input, name string, args ...string) {
 	n.t.Helper()
 	cmd := exec.Command(name, args...)
 	cmd.Stdin = strings.NewReader(input)
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := s.do(cmd.Run); err != nil {
+	if err := s.Do(cmd.Run); err != nil {
 		n.t.Fatalf("%s: %v\n%s%s", cmd, err, out.String(), input)
 	}
 }

@@ -21,7 +21,7 @@ import (
 func serveHostName(t *testing.T, h *Host) {
 	t.Helper()
 	var l net.Listener
-	if err := h.namespace.do(func() (err error) {
+	if err := h.namespace.Do(func() (err error) {
 		l, err = net.Listen("tcp4", ":7000")
 		return err
 	}); err != nil {
@@ -57,7 +57,7 @@ func readHostName(dial func(context.Context, string, string) (net.Conn, error), 
 }
 
 func (h *Host) dial(ctx context.Context, network, addr string) (conn net.Conn, err error) {
-	err = h.namespace.do(func() (err error) {
+	err = h.namespace.Do(func() (err error) {
 		conn, err = new(net.Dialer).DialContext(ctx, network, addr)
 		return err
 	})
@@ -110,7 +110,7 @@ func TestCutsAndHealing(t *testing.T) {
 func listenUDP(t *testing.T, h *Host) *net.UDPConn {
 	t.Helper()
 	var conn net.PacketConn
-	if err := h.namespace.do(func() (err error) {
+	if err := h.namespace.Do(func() (err error) {
 		conn, err = net.ListenPacket("udp4", ":7001")
 		return err
 	}); err != nil {

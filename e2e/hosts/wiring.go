@@ -30,7 +30,7 @@ func (h *Host) Configure(commands ...string) {
 // Connect adds the interface device to h and otherDevice to other, with a cable between them. Both are down.
 func (h *Host) Connect(device string, other *Host, otherDevice string) {
 	h.net.t.Helper()
-	h.Configure(fmt.Sprintf("link add %s type veth peer name %s netns %s", device, otherDevice, other.namespace.path()))
+	h.Configure(fmt.Sprintf("link add %s type veth peer name %s netns %s", device, otherDevice, other.namespace.Path()))
 }
 
 // Firewall runs a script of nft(8) on the host.
