@@ -264,6 +264,7 @@ var allowedImports = []importRule{
 	{"internal/testbed/damagetest", []string{"internal/testbed/linuxtest"}},
 	{"internal/testbed/linuxtest", nil},
 	{"internal/testbed/watchtest", nil},
+	{"internal/testbed/poorlink", nil},
 	{"internal/testbed/poorlink/netns", nil},
 	{"internal/testbed/sim", []string{"witness/link", "internal/localnet", "testtime"}},
 	{"witness/link", []string{"internal/wait"}},

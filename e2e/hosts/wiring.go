@@ -3,9 +3,13 @@
 package hosts
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"testing"
+
+	"limpet/internal/testbed/poorlink"
 )
 
 // This file is for tests that build a network of their own, with several interfaces or routers.
@@ -47,4 +51,22 @@ func (h *Host) Forward() {
 	if err != nil {
 		h.net.t.Fatalf("turn forwarding on at %s: %v", h.name, err)
 	}
+}
+
+// Plug adds an interface to h, and connects it to a network whose links can be poor. The interface is down. The test
+// is skipped if the kernel has no tap devices.
+func (h *Host) Plug(device string, network *poorlink.Network) (port *poorlink.Port) {
+	t := h.net.t
+	t.Helper()
+	err := h.Do(func() (err error) {
+		port, err = network.Plug(device)
+		return err
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skipf("a poor link needs the kernel's tun driver: %v", err)
+	}
+	if err != nil {
+		t.Fatalf("plug %s in: %v", h.name, err)
+	}
+	return port
 }
