@@ -108,7 +108,7 @@ func (c *cluster) leaderTerm(ctx context.Context) (uint64, error) {
 	if err := c.moveLeaderFirst(ctx); err != nil {
 		return 0, err
 	}
-	conn, err := dialTLS(c.address(), c.side.tls)
+	conn, err := c.members[0].dial()
 	if err != nil {
 		return 0, err
 	}
@@ -138,7 +138,7 @@ func awaitLeader(ctx context.Context, members []*server) (int, error) {
 	defer cancel()
 	conns := make([]*grpc.ClientConn, len(members))
 	for i, v := range members {
-		conn, err := dialTLS(v.address(), v.side.tls)
+		conn, err := v.dial()
 		if err != nil {
 			return 0, err
 		}

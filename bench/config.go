@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,6 +33,7 @@ type config struct {
 	render        bool
 	outDir        string
 	profileDir    string
+	logDir        string
 	workDir       string
 	binDir        string
 	dataDir       string
@@ -46,7 +48,7 @@ func (c config) cardData(bytes int) int {
 }
 
 // wholeRowFlags are the flags that may be given with -write, since they leave nothing out of a row.
-var wholeRowFlags = []string{"write", "rows", "out", "bin", "work", "rounds", "duration"}
+var wholeRowFlags = []string{"write", "rows", "out", "bin", "work", "logs", "rounds", "duration"}
 
 // parseFlags reads the command line. -quick changes only defaults: a flag that is given keeps its value.
 func parseFlags(args []string) (config, error) {
@@ -75,6 +77,9 @@ func parseFlags(args []string) (config, error) {
 				c.sides = append(c.sides, "kine")
 			}
 		}
+		if os.Getenv("RELEASE_BIN") == "" {
+			c.sides = slices.DeleteFunc(c.sides, func(name string) bool { return name == releaseSide })
+		}
 	}
 	return c, c.check(given)
 }
@@ -88,7 +93,7 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.DurationVar(&c.duration, "duration", 2*time.Second,
 		"measured window of a rate, after a warm-up; series use half of it, and cards four times as much")
 	f.DurationVar(&c.settle, "settle", 5*time.Second,
-		"pause before memory, idle CPU, or an event of the group slow is measured")
+		"pause before memory, idle CPU, or an event of the groups slow and network is measured")
 	f.DurationVar(&c.idleDuration, "idle-duration", 0, "measured window of the idle row (default: all, up to 804s)")
 	f.Func("idle-setups", "comma-separated `setups` of the idle row, of "+strings.Join(idleSetupNames(), ","),
 		choose(&c.idleSetups, idleSetupNames()))
@@ -98,12 +103,13 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.Func("caps", "comma-separated `caps` in MiB that the rows cap1m and captrace try", c.setCaps)
 	f.BoolVar(&c.quick, "quick", false,
 		"a short trial: 1 round, windows of 1s, 20s idle, a stall of 15s, 50 000 revisions and keys, "+
-			"a tenth of the data on cards, an image pull of 10s")
+			"a tenth of the data on cards, an image pull of 10s, 30s on a poor network")
 	f.BoolVar(&c.write, "write", false, "replace the measured rows in "+samplesFile+", RESULTS.md and the charts")
 	f.BoolVar(&c.render, "render", false, "measure nothing; write RESULTS.md and the charts from "+samplesFile)
 	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")
 	f.StringVar(&c.profileDir, "profile", "",
 		"save profiles of limpet and etcd, first round of each row, into this `folder`")
+	f.StringVar(&c.logDir, "logs", "", "keep the members' logs of the group network in this `folder`")
 	f.StringVar(&c.workDir, "work", "", "`folder` on the disk to measure (default: a temporary one)")
 	f.StringVar(&c.binDir, "bin", "", "`folder` that keeps the built programs (default: a temporary one)")
 	f.StringVar(&c.dataDir, "data", "",

@@ -21,6 +21,19 @@ func TestQuickChangesDefaultsOnly(t *testing.T) {
 	}
 }
 
+func TestReleaseIsASideOnlyIfItIsGiven(t *testing.T) {
+	for _, tc := range []struct {
+		bin, rows string
+		want      bool
+	}{{"", "network", false}, {"older", "network", true}, {"older", "stall", true}, {"older", "put1", false}} {
+		t.Setenv("RELEASE_BIN", tc.bin)
+		c, err := parseFlags([]string{"-write", "-rows", tc.rows})
+		if err != nil || slices.Contains(c.sides, releaseSide) != tc.want {
+			t.Errorf("%+v: got the sides %v and the error %v", tc, c.sides, err)
+		}
+	}
+}
+
 func TestWriteNeedsWholeRows(t *testing.T) {
 	for _, partial := range [][]string{{"-sides", "limpet,etcd"}, {"-quick"}, {"-keys", "9"},
 		{"-idle-setups", "one"}, {"-caps", "64"}, {"-data", "kept"}, {"-out", "x", "-keys", "9"}} {

@@ -16,8 +16,8 @@
 //   - card: a loop device that is slowed down to the speed of an SD card
 //   - trace: the recorded requests of a Kubernetes API server, which the rows idle, rollout and captrace replay
 //
-// The three members of a cluster share the loopback interface, the cores and the disk. What members on
-// machines of their own would do is not measured.
+// The three members of a cluster share the cores and the disk. They also share the loopback interface, except in the
+// group network. What members on machines of their own would do is not measured.
 //
 // Invariants:
 //

@@ -117,6 +117,12 @@ const slowMethod = `
   The time of a write includes all its tries. The two setups run at the same time.
 `
 
+const networkNote = `
+Three members are in network namespaces, with default timeouts. Each host writes five times a second, so 150 s have about
+2250 writes. A write fails after 5 s, and a failed write counts as 5 s in the latencies. [README.md](README.md#on-a-poor-network)
+has the method. A column "release" is the earlier limpet that the [run](#runs) names. **No real Wi-Fi was measured.**
+`
+
 const restoreNote = `limpet restores its continuous backup from a folder.
 litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
@@ -219,6 +225,7 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addGroup("One member", "single")
 	d.addGroup("Three members", "x3")
 	d.addSlowGroup()
+	d.addNetworkGroup()
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)
@@ -279,6 +286,23 @@ func (d *document) addSlowGroup() {
 	d.add(splitVotesTable(d.rec))
 	d.addFolded("Each restart and failover, and further costs", commonTable(rows, comparedSides, d.rec, true))
 	d.add(slowMethod)
+}
+
+// addNetworkGroup appends the section of the group network, if one of its rows has figures. The release has a column
+// if it was measured.
+func (d *document) addNetworkGroup() {
+	rows := d.group("network")
+	if !slices.ContainsFunc(rows, d.rec.hasFigures) {
+		return
+	}
+
+	sides := comparedSides
+	hasRelease := func(r *row) bool { return len(d.rec.values[cell{r.metrics[0].id, releaseSide}]) > 0 }
+	if slices.ContainsFunc(rows, hasRelease) {
+		sides = sidesWithRelease
+	}
+	d.add("## On a poor network", networkNote, commonTable(rows, sides, d.rec, false))
+	d.addFolded("Medians and further costs", commonTable(rows, sides, d.rec, true))
 }
 
 func (d *document) addSeries(r *row) {

@@ -1,6 +1,6 @@
 package main
 
-// limits has one sentence for each row on what limits limpet there, unless that is the card.
+// limits has one sentence for each row on what limits limpet there, unless that is the card or the network.
 // After a change, run go run . -render.
 var limits = map[string]string{
 	"put1":    "Each put waits for one sync of the log and one round trip.",

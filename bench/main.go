@@ -106,7 +106,7 @@ func (b *bench) finish(p report, runErr error) error {
 }
 
 // folderFlag matches the flags that name folders of this machine, which a report leaves out.
-var folderFlag = regexp.MustCompile(` --?(bin|work|out)[ =]\S+| $`)
+var folderFlag = regexp.MustCompile(` --?(bin|work|out|logs)[ =]\S+| $`)
 
 // build builds the sides that the command line names. A side that cannot be built is left out, with a remark
 // in the report. With -write it is an error.

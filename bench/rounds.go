@@ -78,11 +78,7 @@ func (b *bench) runRow(ctx context.Context, r *row) {
 	if ctx.Err() != nil {
 		return
 	}
-	defer func() {
-		if value := recover(); value != nil {
-			b.record(r, wholeRow, nil, fmt.Errorf("panic: %v", value), "unknown")
-		}
-	}()
+	defer b.recordPanic(r)
 	began := time.Now()
 	if err := r.run(ctx, b, r); err != nil {
 		b.record(r, wholeRow, nil, err, "unknown")
@@ -90,34 +86,64 @@ func (b *bench) runRow(ctx context.Context, r *row) {
 	b.say("%s took %v", r.name, time.Since(began).Round(time.Second))
 }
 
+// recordPanic records a panic as a failure of the row. It must be deferred.
+func (b *bench) recordPanic(r *row) {
+	if value := recover(); value != nil {
+		b.record(r, wholeRow, nil, fmt.Errorf("panic: %v", value), "unknown")
+	}
+}
+
 // wholeRow stands for the side in a failure that belongs to no side.
 var wholeRow = &side{name: "all sides"}
 
+// roundMeasurement measures one round of a row on one side. The first round has the number 0.
+type roundMeasurement func(ctx context.Context, s *side, round int) (sample, error)
+
 // runRounds calls measure for each side in turn, round after round, and records the samples. A side that
 // fails is left out of the further rounds of the row.
-func (b *bench) runRounds(ctx context.Context, r *row,
-	measure func(ctx context.Context, s *side, round int) (sample, error)) error {
-	rounds := cmp.Or(b.config.rounds, r.rounds, usualRounds)
-	for round := range rounds {
+func (b *bench) runRounds(ctx context.Context, r *row, measure roundMeasurement) error {
+	for round := range b.roundsOf(r) {
 		for _, s := range b.sidesOf(r) {
-			isKineOnCard := r.onCard && s.kubernetesOnly // takes so long that it gets one round
-			if b.rec.failure(r, s) != "" || (isKineOnCard && round > 0) {
-				continue
-			}
-			var got sample
-			err := b.repeatReference(ctx, r, s, func() (err error) {
-				ctx, cancel := context.WithTimeout(ctx, roundTimeout+10*b.config.duration+b.config.stallDuration)
-				defer cancel()
-				got, err = measure(ctx, s, round)
-				return err
-			})
-			if ctx.Err() != nil {
-				return context.Cause(ctx)
-			}
-			b.record(r, s, got, err, fmt.Sprintf("%d/%d", round+1, rounds))
+			b.runRound(ctx, r, s, round, measure)
 		}
 	}
-	return nil
+	return context.Cause(ctx)
+}
+
+// runRoundsTogether is like runRounds, but measures all sides at the same time. It is for rows that mostly wait.
+func (b *bench) runRoundsTogether(ctx context.Context, r *row, measure roundMeasurement) error {
+	for round := range b.roundsOf(r) {
+		var wg sync.WaitGroup
+		for _, s := range b.sidesOf(r) {
+			wg.Go(func() { // ends with the round
+				defer b.recordPanic(r)
+				b.runRound(ctx, r, s, round, measure)
+			})
+		}
+		wg.Wait()
+	}
+	return context.Cause(ctx)
+}
+
+func (b *bench) roundsOf(r *row) int { return cmp.Or(b.config.rounds, r.rounds, usualRounds) }
+
+// runRound measures one round on one side, and records its sample or its failure. It records nothing if ctx ends.
+func (b *bench) runRound(ctx context.Context, r *row, s *side, round int, measure roundMeasurement) {
+	isKineOnCard := r.onCard && s.kubernetesOnly // takes so long that it gets one round
+	if ctx.Err() != nil || b.rec.failure(r, s) != "" || (isKineOnCard && round > 0) {
+		return
+	}
+
+	var got sample
+	err := b.repeatReference(ctx, r, s, func() (err error) {
+		ctx, cancel := context.WithTimeout(ctx, roundTimeout+10*b.config.duration+b.config.stallDuration)
+		defer cancel()
+		got, err = measure(ctx, s, round)
+		return err
+	})
+	if ctx.Err() == nil {
+		b.record(r, s, got, err, fmt.Sprintf("%d/%d", round+1, b.roundsOf(r)))
+	}
 }
 
 // repeatReference runs a round of a side. If it fails on another side than limpet, it is repeated with a remark.
@@ -125,7 +151,7 @@ func (b *bench) runRounds(ctx context.Context, r *row,
 func (b *bench) repeatReference(ctx context.Context, r *row, s *side, round func() error) error {
 	for try := 1; ; try++ {
 		err := round()
-		if err == nil || ctx.Err() != nil || s.name == "limpet" || try == referenceTries {
+		if err == nil || ctx.Err() != nil || s.isLimpet() || try == referenceTries {
 			return err
 		}
 		b.say("%s %s: %v; trying again", r.name, s.name, err)

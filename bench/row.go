@@ -56,6 +56,9 @@ func (r *row) addCosts(setup string, metrics ...metric) {
 	}
 }
 
+// isOnNetwork reports whether the row's members are on a poor network.
+func (r *row) isOnNetwork() bool { return r.batch == "network" }
+
 // neededSides returns the sides that the row compares.
 func (r *row) neededSides() []string {
 	if r.sides == nil {
@@ -67,7 +70,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), []*row{restoreRow()}, seriesRows())
+		syncRows(), pullRows(), networkRows(), []*row{restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
@@ -118,7 +121,9 @@ var rowGroups = map[string]func(*row) bool{
 	"api":    func(r *row) bool { return r.hasAPIServer },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
-	"x3":     func(r *row) bool { return r.members == threeMembers && !r.onCard },
+	"x3":     func(r *row) bool { return r.members == threeMembers && !r.onCard && !r.isOnNetwork() },
+
+	"network": (*row).isOnNetwork,
 }
 
 // selectRows returns the rows that a comma-separated list of rows and groups names. An empty list means all.

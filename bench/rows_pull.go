@@ -35,6 +35,7 @@ func pullRow(load writeLoad) *row {
 	}
 
 	r := fairCardRow(name, threeMembers, nil, measure)
+	r.sides = sidesWithRelease
 	r.allSlow = true
 	r.batch = "pull"
 	r.addCosts("image pull on all cards, "+load.title,

@@ -36,7 +36,7 @@ var stallCases = []stallCase{
 // stallRow measures what the holder of a Lease notices if the card of its member stalls, and it knows no other member.
 // The cases run at the same time, each with a cluster of its own.
 func stallRow() *row {
-	r := &row{name: "stall", members: threeMembers, concurrent: true}
+	r := &row{name: "stall", members: threeMembers, sides: sidesWithRelease, concurrent: true}
 	for _, sc := range stallCases {
 		id, where := "stall."+sc.name, ", card stalled at "+sc.title
 		r.metrics = append(r.metrics,

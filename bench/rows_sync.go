@@ -28,7 +28,7 @@ func syncRows() (rows []*row) {
 // syncRow measures starts and failovers while each sync of each member takes longer by delay.
 func syncRow(delay time.Duration, load writeLoad) *row {
 	r := &row{name: fmt.Sprintf("sync%d%s", delay.Milliseconds(), load.name), members: threeMembers,
-		onCard: true, allSlow: true, batch: "sync"}
+		sides: sidesWithRelease, onCard: true, allSlow: true, batch: "sync"}
 
 	metrics := []metric{
 		{id: "sum", title: "three failovers and two restarts together", unit: "s"},

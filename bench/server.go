@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 )
 
 const (
@@ -114,7 +115,7 @@ func (s *side) launch(config serverConfig, pprof bool) (*server, error) {
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // the server must not outlive this program
 	began := time.Now()
-	if err := cmd.Start(); err != nil {
+	if err := config.onHost(cmd.Start); err != nil {
 		return nil, err
 	}
 	v := &server{side: s, config: config, pid: cmd.Process.Pid, started: began, done: make(chan struct{})}
@@ -150,9 +151,8 @@ func (v *server) reap(cmd *exec.Cmd) {
 
 // awaitReady waits until the port accepts connections and a linearizable get is answered.
 func (v *server) awaitReady(ctx context.Context) error {
-	address := v.address()
 	for {
-		c, err := net.DialTimeout("tcp", address, time.Second)
+		c, err := v.config.connect(ctx, v.address())
 		if err == nil {
 			c.Close()
 			break
@@ -161,7 +161,7 @@ func (v *server) awaitReady(ctx context.Context) error {
 			return err
 		}
 	}
-	conn, err := dialTLS(address, v.side.tls)
+	conn, err := v.dial()
 	if err != nil {
 		return err
 	}
@@ -206,6 +206,11 @@ func (v *server) whileRunning(ctx context.Context) (context.Context, context.Can
 
 // address returns host:port for clients.
 func (v *server) address() string { return v.config.address() }
+
+// dial opens a gRPC connection to the server, from its own host.
+func (v *server) dial() (*grpc.ClientConn, error) {
+	return dialTLS(v.address(), v.side.tls, grpc.WithContextDialer(v.config.connect))
+}
 
 // cost returns the CPU time and the bytes written so far.
 func (v *server) cost() (usage, error) { return readCost(v.pid) }

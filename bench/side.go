@@ -7,6 +7,7 @@ import (
 	"debug/buildinfo"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,10 +16,18 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/testbed/poorlink/netns"
 )
 
+// releaseSide is the name of the earlier limpet that RELEASE_BIN names.
+const releaseSide = "release"
+
+// sidesWithRelease are the sides of the rows that can also measure an earlier limpet.
+var sidesWithRelease = []string{"limpet", releaseSide, "etcd"}
+
 // sideNames are the sides in the order of the tables. kine-full runs only if -sides names it.
-var sideNames = []string{"limpet", "etcd", "kine", "kine-full", "litestream"}
+var sideNames = []string{"limpet", releaseSide, "etcd", "kine", "kine-full", "litestream"}
 
 // side is a program under test.
 type side struct {
@@ -47,6 +56,25 @@ type serverConfig struct {
 	log                  string // file for its output; not in dir, since some servers refuse other files there
 	clientPort, peerPort int    // TCP ports on 127.0.0.1
 	initialCluster       string // name and peer URL of every member, in the form of --initial-cluster
+
+	host       *netns.Namespace // of the server and its clients; nil means that of this program
+	hostNumber int              // the first host of a cluster has 0
+}
+
+// onHost calls f on the server's host. Programs that f starts run there.
+func (c serverConfig) onHost(f func() error) error {
+	if c.host == nil {
+		return f()
+	}
+	return c.host.Do(f)
+}
+
+// connect opens a TCP connection to an address on the server's host.
+func (c serverConfig) connect(ctx context.Context, address string) (net.Conn, error) {
+	if c.host == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	return c.host.DialContext(ctx, "tcp", address)
 }
 
 func (c serverConfig) peerURL() string { return fmt.Sprintf("http://127.0.0.1:%d", c.peerPort) }
@@ -59,6 +87,8 @@ func newSide(ctx context.Context, name, binDir string) (*side, error) {
 	switch name {
 	case "limpet":
 		return newLimpet(ctx, binDir)
+	case releaseSide:
+		return newRelease(ctx)
 	case "etcd":
 		return newEtcd(ctx, binDir)
 	case "kine", "kine-full":
@@ -71,8 +101,7 @@ func newSide(ctx context.Context, name, binDir string) (*side, error) {
 
 // newLimpet builds limpet from the parent folder. If LIMPET_BIN is set, it uses that binary instead.
 func newLimpet(ctx context.Context, binDir string) (*side, error) {
-	s := &side{name: "limpet", pprofArgs: []string{"--enable-pprof"}}
-	s.args = func(c serverConfig) []string { return append([]string{"server"}, etcdFlags(c)...) }
+	s := &side{name: "limpet", args: limpetFlags, pprofArgs: []string{"--enable-pprof"}}
 	if s.bin = os.Getenv("LIMPET_BIN"); s.bin != "" {
 		abs, err := filepath.Abs(s.bin)
 		if err != nil {
@@ -94,6 +123,30 @@ func newLimpet(ctx context.Context, binDir string) (*side, error) {
 	return s, nil
 }
 
+// newRelease returns the limpet that RELEASE_BIN names.
+func newRelease(ctx context.Context) (*side, error) {
+	if os.Getenv("RELEASE_BIN") == "" {
+		return nil, errors.New("RELEASE_BIN is not set")
+	}
+	bin, err := filepath.Abs(os.Getenv("RELEASE_BIN"))
+	if err != nil {
+		return nil, err
+	}
+
+	text, err := exec.CommandContext(ctx, bin, "version").Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s version: %w", bin, err)
+	}
+	version, _, _ := strings.Cut(string(text), "\n")
+	return &side{name: releaseSide, bin: bin, version: version, args: limpetFlags}, nil
+}
+
+// limpetFlags returns the command line of a member of limpet.
+func limpetFlags(c serverConfig) []string { return append([]string{"server"}, etcdFlags(c)...) }
+
+// isLimpet reports whether the side is this limpet or an earlier one.
+func (s *side) isLimpet() bool { return s.name == "limpet" || s.name == releaseSide }
+
 // withArgs returns a side whose servers get further arguments.
 func (s *side) withArgs(args ...string) *side {
 	return &side{name: s.name, bin: s.bin, pprofArgs: s.pprofArgs, launcher: s.launcher,
@@ -110,7 +163,7 @@ func (s *side) command(ctx context.Context, args ...string) *exec.Cmd {
 // withHeldRenewals returns limpet with the setting that it chooses on an SD card, which a loop device is not. It
 // returns s itself if that is another program, or, with a remark, a limpet that lacks the flag.
 func (b *bench) withHeldRenewals(ctx context.Context, r *row, s *side) *side {
-	if s.name != "limpet" {
+	if !s.isLimpet() {
 		return s
 	}
 	help, _ := exec.CommandContext(ctx, s.bin, "server", "--help-all").CombinedOutput() // a failure lists no flag

@@ -63,6 +63,9 @@ func winsOfOthers(rows []*row, rec *recorder, secondary bool) (wins []win) {
 		for _, m := range r.metrics {
 			ours := spreadOf(rec.values[cell{m.id, "limpet"}])
 			for _, side := range sideNames {
+				if side == releaseSide {
+					continue
+				}
 				theirs := spreadOf(rec.values[cell{m.id, side}])
 				w := win{m, side, ours.median, theirs.median}
 				if m.secondary == secondary && ours.n > 0 && theirs.n > 0 && w.factor() > 1 {
