@@ -18,10 +18,12 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/testbed/poorlink"
 )
 
 // slowLine has a round trip of 200 ms, and 1 Mbit/s in each direction.
-var slowLine = lineSpeed{delay: 100 * time.Millisecond, perByte: 8 * time.Microsecond}
+var slowLine = poorlink.Quality{Delay: 100 * time.Millisecond, Rate: 1_000_000}
 
 const (
 	smallValueSize = 1 << 10
@@ -34,7 +36,8 @@ const (
 // command.
 func TestWitnessCost(t *testing.T) {
 	minutes := setUpWitnessTest(t)
-	both, one := startBoards(t, "both boards", lineSpeed{}), startBoards(t, "one board", lineSpeed{})
+	both := startBoards(t, "both boards", poorlink.Quality{})
+	one := startBoards(t, "one board", poorlink.Quality{})
 	all := []*witnessSetup{both, one}
 	for _, s := range all {
 		s.addWitness()
@@ -109,8 +112,8 @@ type witnessSetup struct {
 	samples []usage    // of the witness's memory, one for each sampleInterval
 }
 
-func startBoards(t *testing.T, name string, speed lineSpeed) *witnessSetup {
-	s := &witnessSetup{t: t, name: name, dir: t.TempDir(), host: newRemoteHost(t, speed)}
+func startBoards(t *testing.T, name string, quality poorlink.Quality) *witnessSetup {
+	s := &witnessSetup{t: t, name: name, dir: t.TempDir(), host: newRemoteHost(t, quality)}
 	limpet, err := newSide(t.Context(), "limpet", s.dir)
 	mustSucceed(t, err)
 	configs, err := newServerConfigs(filepath.Join(s.dir, "m1"), filepath.Join(s.dir, "m2"))
@@ -159,7 +162,7 @@ func (s *witnessSetup) startWitness() {
 	program := &side{name: "witness", bin: s.witnessProgram(), args: func(c serverConfig) []string {
 		return []string{"witness", "--name=" + c.name, "--invite=" + filepath.Join(s.dir, "invite"), "--data-dir=" + c.dir}
 	}}
-	mustSucceed(s.t, s.host.do(func() (err error) {
+	mustSucceed(s.t, s.host.Do(func() (err error) {
 		s.witness, err = program.launch(serverConfig{name: "w", dir: filepath.Join(s.disk.dir, "data"), log: s.disk.dir + ".log"}, false)
 		return err
 	}))
@@ -231,7 +234,8 @@ func (s *witnessSetup) readCost() witnessCost {
 	mustSucceed(s.t, err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return witnessCost{time.Now(), s.writes, len(s.samples), s.host.sent.Load(), s.host.received.Load(), block}
+	sent, received := s.host.port.Traffic()
+	return witnessCost{time.Now(), s.writes, len(s.samples), sent, received, block}
 }
 
 // logCost prints the witness's memory and folder size, and what it has cost since from. The peak of the
