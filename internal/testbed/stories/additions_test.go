@@ -30,7 +30,7 @@ var additions = []struct{ name, file, statement string }{
 	{"one write for term and vote", "candidacy.go", "return request.Addr"},
 	{"unknown candidates", "unknowncandidate.go", "return []byte(serverID(voters[0].ID))"},
 	{"heartbeats of another term", "internal/transport/incoming.go", "t.offer(rpc)\n\t\t}"},
-	{"resigning", "progress.go", "n.role.resignedTerm.Store(term)"},
+	{"resigning", "handover.go", "n.role.resignedTerm.Store(term)"},
 	{"fetching", "sharedfsm.go", "s.fsm.apply(logs)"},
 	{"base of the witness", "witnessfeed.go", "f.base = index"},
 	{"witness as leader", "witnesscopy.go", "t.common = endOf(logs)"},
