@@ -99,3 +99,5 @@ func UptimeSeconds() int64 { return 0 }
 
 // RelaxTimers does nothing.
 func RelaxTimers() {}
+
+func packetsOfSocket(int) Packets { return Packets{} }

@@ -146,3 +146,12 @@ func UptimeSeconds() int64 {
 	_ = unix.Sysinfo(&info)
 	return int64(info.Uptime)
 }
+
+// packetsOfSocket reads struct tcp_info. It has Sent since Linux 4.6, and Needless since 4.19.
+func packetsOfSocket(fd int) Packets {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil {
+		return Packets{}
+	}
+	return Packets{Sent: int32(info.Data_segs_out), Resent: int32(info.Total_retrans), Needless: int32(info.Dsack_dups)}
+}

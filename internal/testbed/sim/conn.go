@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"limpet/internal/platform"
 )
 
 const (
@@ -31,6 +33,9 @@ type pipe struct {
 	bytes    int       // in segments
 	limit    int       // of bytes; 0: bufferBytes
 	ended    bool      // the writer has closed; the last segment is empty, and says so
+
+	resumesAt time.Time // when the last packet that was lost is sent with success
+	packets   platform.Packets
 }
 
 // segment is a part of what was written. It can be read when it has arrived, and all before it were read.
@@ -44,7 +49,7 @@ func (p *pipe) isFull() bool { return p.bytes >= cmp.Or(p.limit, bufferBytes) }
 func (p *pipe) sendLocked(data []byte, delay time.Duration) {
 	s := segment{data: bytes.Clone(data)}
 	if !p.line.cut {
-		s.arrives = p.line.send(len(data)).Add(delay)
+		s.arrives = p.line.send(len(data)).Add(delay + p.resendTimeLocked(len(data)))
 	}
 	p.segments = append(p.segments, s)
 	p.bytes += len(data)

@@ -85,7 +85,7 @@ func (s *gossipSockets) WriteTo(b []byte, address string) (time.Time, error) {
 	if other == nil || s.host.killed {
 		return time.Now(), nil
 	}
-	if line := n.lineLocked(route{s.host.ip, other.ip}); !line.cut {
+	if line := n.lineLocked(route{s.host.ip, other.ip}); !line.cut && !line.loses(time.Now()) {
 		from := netip.AddrPortFrom(s.host.sourceFor(to.Addr()), s.bind.Port())
 		packet := &memberlist.Packet{Buf: bytes.Clone(b), From: net.UDPAddrFromAddrPort(from)}
 		packet.Timestamp = line.send(len(b))

@@ -164,7 +164,8 @@ func (h *Host) roundTrip(ip netip.Addr) (took time.Duration, isOpen bool) {
 		return 0, false
 	}
 	out, back := n.lineLocked(route{h.ip, other.ip}), n.lineLocked(route{other.ip, h.ip})
-	return out.delay() + back.delay(), !out.cut && !back.cut
+	isLost := out.loses(time.Now()) || back.loses(time.Now())
+	return max(time.Until(out.pausedUntil), 0) + out.delay() + back.delay(), !out.cut && !back.cut && !isLost
 }
 
 // resolveLocked returns the host that gets the packets that h sends to ip; nil if there is none.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"sync"
@@ -16,6 +17,8 @@ const DefaultDelay = 250 * time.Microsecond
 type Line struct {
 	Delay          time.Duration // 0: DefaultDelay
 	BytesPerSecond int           // shared by all connections; 0: no limit
+	Jitter         time.Duration // the mean of a further, random delay
+	Loss           float64       // the share of the packets that are lost
 }
 
 // Network connects hosts. All methods of this package may be called concurrently.
@@ -28,7 +31,8 @@ type Network struct {
 	lines map[route]*line
 	pipes map[*pipe]struct{} // those that may still be read
 
-	bufferBytes int // of new connections; 0: the default
+	bufferBytes int        // of new connections; 0: the default
+	random      *rand.Rand // for jitter and loss
 }
 
 // route is one direction between two addresses.
@@ -39,6 +43,10 @@ type line struct {
 	cut       bool
 	busyUntil time.Time // when the last byte will have been sent
 	sent      int64     // bytes
+
+	random      *rand.Rand
+	pausedUntil time.Time // packets wait until then
+	downUntil   time.Time // packets are lost until then
 }
 
 func newNetwork() *Network {
@@ -46,6 +54,8 @@ func newNetwork() *Network {
 		hosts: make(map[netip.Addr]*Host),
 		lines: make(map[route]*line),
 		pipes: make(map[*pipe]struct{}),
+
+		random: rand.New(rand.NewPCG(1, 0)),
 	}
 }
 
@@ -63,9 +73,9 @@ func (n *Network) Host(address string) *Host {
 	return n.hosts[ip]
 }
 
-// Cut drops the packets from one host to another, until Heal. The other direction still works. As with TCP, the
-// bytes of a connection arrive after Heal, and a new connection needs both directions. A cut belongs to the
-// addresses, so it also holds for a host that replaces a killed one.
+// Cut drops the packets from one host to another, until Heal. The other direction still works. The bytes of a
+// connection arrive right after Heal, unlike after an Outage. A new connection needs both directions. A cut belongs to
+// the addresses, so it also holds for a host that replaces a killed one.
 func (n *Network) Cut(from, to *Host) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -107,7 +117,7 @@ func (n *Network) Heal() {
 	}
 }
 
-// SetLine sets the delay and the speed from one host to another, for the bytes that are sent from now on.
+// SetLine sets the properties of the line from one host to another, for the bytes that are sent from now on.
 func (n *Network) SetLine(from, to *Host, properties Line) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -133,20 +143,20 @@ func (n *Network) SentBytes() (bytes int64) {
 
 func (n *Network) lineLocked(r route) *line {
 	if n.lines[r] == nil {
-		n.lines[r] = new(line)
+		n.lines[r] = &line{random: n.random}
 	}
 	return n.lines[r]
 }
 
 // send takes the line for a packet, and returns when the packet arrives.
 func (l *line) send(bytes int) time.Time {
-	sent := latest(time.Now(), l.busyUntil)
+	sent := latest(time.Now(), l.busyUntil, l.pausedUntil)
 	if l.BytesPerSecond > 0 {
 		sent = sent.Add(time.Duration(bytes) * time.Second / time.Duration(l.BytesPerSecond))
 	}
 	l.busyUntil = sent
 	l.sent += int64(bytes)
-	return sent.Add(l.delay())
+	return sent.Add(l.delay() + l.jitter())
 }
 
 func (l *line) delay() time.Duration {

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/net/nettest"
 
+	"limpet/internal/platform"
 	"limpet/testtime"
 )
 
@@ -230,4 +231,34 @@ func TestLimitIsFixed(t *testing.T) {
 			t.Errorf("got %v, want 30s whatever the load", got)
 		}
 	})
+}
+
+func TestPoorLines(t *testing.T) {
+	const resend = minResendPause + 2*DefaultDelay
+	for name, c := range map[string]struct {
+		trouble func(*Network, *Host, time.Duration)
+		want    time.Duration
+		packets platform.Packets
+	}{
+		"pause":  {(*Network).Pause, 4 * time.Second, platform.Packets{Sent: 1, Resent: 1, Needless: 1}},
+		"outage": {(*Network).Outage, (1 + 2 + 4 + 8 + 16) * resend, platform.Packets{Sent: 6, Resent: 5}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, func(t *testing.T, network *Network) {
+				a, b := network.Host("10.0.0.1"), network.Host("10.0.0.2")
+				a.Mount(TempDir(t))
+				client, server := connect(t, a, b)
+
+				began := time.Now()
+				c.trouble(network, b, 4*time.Second)
+				write(t, client, "late")
+				if got, err := read(server); got != "late" || time.Since(began) != c.want+DefaultDelay {
+					t.Errorf("got %q, %v after %v; want it after %v", got, err, time.Since(began), c.want)
+				}
+				if got := platform.PacketsOf(client); got != c.packets {
+					t.Errorf("got %+v, want %+v", got, c.packets)
+				}
+			})
+		})
+	}
 }
