@@ -183,8 +183,9 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	conf.LocalID = serverID(n.cfg.MemberID)
 	conf.ElectionTimeout = n.cfg.ElectionTimeout
 	conf.HeartbeatTimeout = n.cfg.HeartbeatTimeout
-	// A leader without answers steps down after this time. Heartbeats are up to a fifth of their timeout apart.
-	conf.LeaderLeaseTimeout = max(min(conf.LeaderLeaseTimeout, conf.HeartbeatTimeout), conf.HeartbeatTimeout/2)
+	// A leader without answers steps down after this time, which is the longest that raft allows. No member replaces it
+	// earlier. Reads and renewals do not rely on it (StillLeads).
+	conf.LeaderLeaseTimeout = conf.HeartbeatTimeout
 	conf.CommitTimeout = commitInterval
 	conf.MaxAppendEntries = maxAppendEntries
 	conf.NoSnapshotRestoreOnStart = true // SQLite has the state

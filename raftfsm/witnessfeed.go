@@ -83,7 +83,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 }
 
 // answers reports whether raft may count the witness as reachable. raft uses that only to step down without a
-// quorum. It would do so after half a second, which a slow line with a batch on it does not allow.
+// quorum. It would do so after one timeout, which a slow line with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witness.link(f.id)
 	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) &&
