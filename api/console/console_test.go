@@ -14,6 +14,7 @@ import (
 	"limpet/auth"
 	"limpet/cluster"
 	"limpet/internal/disks"
+	"limpet/internal/finding"
 	"limpet/linediff"
 	"limpet/testtime"
 	"limpet/txn"
@@ -127,6 +128,24 @@ func TestLifetimeIsOnlyForCards(t *testing.T) {
 		}
 		if got := cardTile(&cluster.Report{Members: []cluster.MemberReport{{Health: h}}}); got.Value != c.want {
 			t.Errorf("%+v: got %+v", c, got)
+		}
+	}
+}
+
+func TestMemberWithAProblemIsNotOK(t *testing.T) {
+	r := &cluster.Report{Findings: finding.List{
+		finding.DiskDamage.About("damaged", "Replace it."), finding.MemberAway.About("away", "It is off."),
+		finding.NextLoss.New("About the cluster."), finding.NoLazytime.About("fine", "Only a note."),
+	}}
+	for name, want := range map[string]string{
+		"damaged": `warning">needs attention`, "away": `critical">away`, "fine": `ok">ok`, "other": `ok">ok`,
+	} {
+		member := newMemberView(r, cluster.MemberReport{Name: name, Answers: name != "away"})
+		p := &page{Data: &clusterView{Report: r, Members: []memberView{member}, Charts: new(chartsView)}}
+		var html strings.Builder
+		err := templates().ExecuteTemplate(&html, "cluster.html", p)
+		if err != nil || !strings.Contains(html.String(), `<span class="state `+want) {
+			t.Errorf("%s: got error %v, or no state %s", name, err, want)
 		}
 	}
 }
