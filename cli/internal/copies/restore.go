@@ -258,7 +258,7 @@ func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
 		printRevisionNotes(r.c.App.Writer, r.result.Notes, r.result.Warnings)
 		return nil
 	}
-	return printRestored(r.c.App.Writer, r.cfg, *r.result.Restored, r.board != nil)
+	return printRestored(r.c, r.cfg, *r.result.Restored, r.board != nil)
 }
 
 // checkTime refuses an --at that is later than both the clock and the backup.

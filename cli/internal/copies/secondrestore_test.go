@@ -170,6 +170,31 @@ func TestSecondImportBeginsAbove(t *testing.T) {
 	}
 }
 
+// TestNoAdviceToStartACopy restores on a node that has a member.
+func TestNoAdviceToStartACopy(t *testing.T) {
+	cleanEnv(t)
+	snapshot, own := savedSnapshotFile(t), newDataDir(t)
+	config := filepath.Join(t.TempDir(), "config.yaml")
+	if err := os.WriteFile(config, []byte("data-dir: "+own+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("LIMPET_CONFIG_FILE", config)
+
+	for _, test := range []struct {
+		command, dir string
+		wantsAdvice  bool
+	}{
+		{"restore", newDataDir(t), false}, {"restore", own, true}, {"snapshot restore", newDataDir(t), true},
+	} {
+		out := mustRun(t, append(strings.Fields(test.command), "--data-dir", test.dir, snapshot)...)
+		for _, advice := range []string{"restart k3s", "Start it"} {
+			if strings.Contains(out, advice) != test.wantsAdvice {
+				t.Errorf("%+v: got\n%s", test, out)
+			}
+		}
+	}
+}
+
 func TestRestoreSaysWhenNothingTells(t *testing.T) {
 	cleanEnv(t)
 	out := mustRun(t, "snapshot", "restore", "--data-dir", newDataDir(t), savedSnapshotFile(t))

@@ -14,6 +14,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
@@ -104,7 +105,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		if c.String("output") == "json" {
 			return printer.JSON(c.App.Writer, out)
 		}
-		return printRestored(c.App.Writer, cfg, out, b != nil)
+		return printRestored(c, cfg, out, b != nil)
 	})
 }
 
@@ -152,9 +153,15 @@ func makeMember(c *cli.Context, cfg server.Config, r server.Restoring, logLevel 
 }
 
 // printRestored prints the result, and what to do next.
-func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted bool) error {
+func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStarted bool) error {
+	w := c.App.Writer
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
 	printRevisionNotes(w, r.Notes, r.Warnings)
+	if isCopy(c, cfg.DataDir) {
+		_, err := io.WriteString(w, "This is a copy. The member on this node and its cluster are unchanged.\n")
+		return err
+	}
+
 	if len(r.OldBackup) > 0 {
 		_, _ = io.WriteString(w, "The old cluster had a continuous backup. "+
 			"The new cluster has no backup until a member has these settings:\n")
@@ -187,4 +194,14 @@ func printRestored(w io.Writer, cfg server.Config, r server.Restored, isStarted 
 	}
 	_, err := fmt.Fprintf(w, text, shell.Word(cfg.DataDir))
 	return err
+}
+
+// isCopy reports whether limpet restore has filled a directory that the installed member does not use. limpet snapshot
+// restore never makes a copy: as with etcdutl, users restore into a new directory, and then point the member at it.
+func isCopy(c *cli.Context, dir string) bool {
+	if cmdline.CommandPath(c) != "limpet restore" || c.IsSet("config-file") {
+		return false
+	}
+	node, _ := change.FindNode() // without readable settings, the directory may be the member's
+	return node != nil && !change.IsSameFile(node.Config.DataDir, dir)
 }
