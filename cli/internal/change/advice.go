@@ -143,7 +143,8 @@ func (c installation) printNextSteps(r *cluster.Report) {
 		c.printNextBoard(r, token)
 		return
 	}
-	if hasMoved := len(ofK3s) > 0 && k3s.Installed().HasServer(); mayGrow && !hasMoved { // see limpet k3s add-node
+	usesAddNode := len(ofK3s) > 0 && (k3s.Installed().HasServer() || !c.expectsOthers()) // limpet k3s add-node
+	if mayGrow && !usesAddNode {
 		c.printNextBoard(r, token)
 	}
 	if mayGrow && !slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.IsWitness() }) {

@@ -146,6 +146,25 @@ func TestNoAdviceForWhatIsDone(t *testing.T) {
 	}
 }
 
+// TestJoinLineBesideK3s checks that only a single k3s server on a terminal omits the line for the next node.
+func TestJoinLineBesideK3s(t *testing.T) {
+	next := filepath.Join(t.TempDir(), "next")
+	if err := os.WriteFile(next, []byte("Now install k3s:\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	terminal := "TERMINAL=true; BRIEF=true; K3S_NEXT=" + next
+	for lines, want := range map[string]bool{
+		terminal: false, terminal + "; join: a": true, terminal + "; bootstrap-expect: 3": true,
+		"BRIEF=; K3S_NEXT=": true,
+	} {
+		c, out := installed(t, strings.Split("K3S=true; "+lines, "; ")...)
+		c.printNextSteps(&cluster.Report{Members: make([]cluster.MemberReport, 1)})
+		if got := strings.Contains(out.String(), "LIMPET_TOKEN="); got != want {
+			t.Errorf("%s: got %q, want a join line: %t", lines, out, want)
+		}
+	}
+}
+
 func TestAdvice(t *testing.T) {
 	texts := map[string]string{}
 	for name, test := range map[string]struct {
