@@ -1,12 +1,10 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
 	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,8 +25,7 @@ func (s raftStreams) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 	return s.StreamLayer.Dial(string(address), timeout)
 }
 
-// countingTransport counts the databases that raft sends to members that are far behind. It also keeps closed streams
-// from making an election fail.
+// countingTransport counts the databases that raft sends to members that are far behind.
 type countingTransport struct {
 	*raft.NetworkTransport
 	images *ops.Images
@@ -46,54 +43,5 @@ func (t countingTransport) InstallSnapshot(id raft.ServerID, address raft.Server
 	sent := t.images.Send(member)
 	err = t.NetworkTransport.InstallSnapshot(id, address, req, resp, data)
 	sent(err == nil && resp.Success)
-	return err
-}
-
-// AppendEntries implements raft.Transport. raft repeats its own calls. Those of term 1 are questions of raftfsm, such
-// as the notice of a candidacy.
-func (t countingTransport) AppendEntries(
-	id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
-) error {
-	call := func() error { return t.NetworkTransport.AppendEntries(id, at, req, resp) }
-	if req.Term == 1 {
-		return skipClosedStreams(call)
-	}
-	return call()
-}
-
-// TimeoutNow implements raft.Transport.
-func (t countingTransport) TimeoutNow(
-	id raft.ServerID, at raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse,
-) error {
-	return skipClosedStreams(func() error { return t.NetworkTransport.TimeoutNow(id, at, req, resp) })
-}
-
-// RequestVote implements raft.Transport.
-func (t countingTransport) RequestVote(
-	id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
-) error {
-	return skipClosedStreams(func() error { return t.NetworkTransport.RequestVote(id, at, req, resp) })
-}
-
-// RequestPreVote implements raft.WithPreVote.
-func (t countingTransport) RequestPreVote(
-	id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse,
-) error {
-	return skipClosedStreams(func() error { return t.NetworkTransport.RequestPreVote(id, at, req, resp) })
-}
-
-// skipClosedStreams repeats a call that raft makes only once. raft takes an idle stream without checking it, and all
-// idle streams to a member that has restarted are closed. Each try drops one of them. A call that arrives twice does
-// no harm: a vote is the same, and a second TimeoutNow only starts another election.
-func skipClosedStreams(call func() error) error {
-	err := call()
-	for range raftPool {
-		isClosed := errors.Is(err, net.ErrClosed) || errors.Is(err, io.EOF) ||
-			errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
-		if !isClosed {
-			break
-		}
-		err = call()
-	}
 	return err
 }

@@ -94,9 +94,18 @@ func (t *Transport) Ask(id raft.ServerID, q Question) bool {
 		}
 		defer probing.Store(false)
 	}
+	_, err := t.send(id, q)
+	return err == nil
+}
+
+// send sends a question, and returns the answer.
+func (t *Transport) send(id raft.ServerID, q Question) (*raft.AppendEntriesResponse, error) {
 	req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: 1}
 	*questionField(req) = encodeQuestion(q, t.cfg.Applied())
-	return t.Transport.AppendEntries(id, raft.ServerAddress(id), req, new(raft.AppendEntriesResponse)) == nil
+
+	resp := new(raft.AppendEntriesResponse)
+	err := skipClosedStreams(func() error { return t.Transport.AppendEntries(id, raft.ServerAddress(id), req, resp) })
+	return resp, err
 }
 
 // answerQuestion notes how far the sender of a heartbeat has come. It reports whether that was a question, which it

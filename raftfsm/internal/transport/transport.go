@@ -161,8 +161,11 @@ func (t *Transport) AppendEntries(
 		began, beat := time.Now(), *req
 		note := Question{Stalled: pace.LineTime(int(p.callBytes.Load()))}
 		*questionField(&beat) = encodeQuestion(note, t.cfg.Applied())
-		err := t.Transport.AppendEntries(id, at, &beat, resp)
+		err := t.appendAsLeader(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
+		if err == nil {
+			p.NoteRoundTrip(time.Since(began))
+		}
 		return err
 	}
 	if slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Term == 0 }) {
@@ -229,7 +232,8 @@ func (t *Transport) sendAppend(
 		p.callBytes.Add(int64(len(e.Data)))
 	}
 	defer p.callBytes.Store(0)
-	err := t.Transport.AppendEntries(id, at, req, resp)
+	t.entryBytesSent.Add(p.callBytes.Load())
+	err := t.appendAsLeader(id, at, req, resp)
 	t.NoteCall(id, began, err == nil && resp.Success, err)
 	p.noteCallTime(time.Since(began), err)
 	if err != nil {
@@ -262,7 +266,7 @@ func (t *Transport) RequestPreVote(
 	if !ok {
 		return errNoPreVote
 	}
-	return pre.RequestPreVote(id, at, req, resp)
+	return skipClosedStreams(func() error { return pre.RequestPreVote(id, at, req, resp) })
 }
 
 // Peer returns the state of a member, a new one at the first call.
@@ -364,8 +368,11 @@ const maxTimeoutNow = time.Second
 func (t *Transport) AskToCampaign(id raft.ServerID) error {
 	req := &raft.TimeoutNowRequest{RPCHeader: t.header()}
 	result := make(chan error, 1)
+	call := func() error {
+		return t.Transport.TimeoutNow(id, raft.ServerAddress(id), req, new(raft.TimeoutNowResponse))
+	}
 	// Owner: the transport below; ends with the answer, or with its timeout.
-	go func() { result <- t.Transport.TimeoutNow(id, raft.ServerAddress(id), req, new(raft.TimeoutNowResponse)) }()
+	go func() { result <- skipClosedStreams(call) }()
 
 	select {
 	case err := <-result:

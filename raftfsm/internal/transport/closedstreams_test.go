@@ -1,4 +1,4 @@
-package server
+package transport
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ func TestSkipClosedStreams(t *testing.T) {
 	}{
 		{[]error{nil}, nil},
 		{[]error{closed, io.EOF, syscall.EPIPE, syscall.ECONNRESET, nil}, nil},
-		{slices.Repeat([]error{io.EOF}, raftPool+1), io.EOF},
+		{slices.Repeat([]error{io.EOF}, maxClosedStreams+1), io.EOF},
 		{[]error{closed, syscall.ECONNREFUSED}, syscall.ECONNREFUSED},
 		{[]error{os.ErrDeadlineExceeded}, os.ErrDeadlineExceeded},
 	} {
