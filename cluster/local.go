@@ -260,7 +260,7 @@ func (l *Local) Witnesses() raftfsm.Witnesses { return l.peers.witnesses }
 
 // ServeWitness uses a connection that a witness has made, until it ends.
 func (l *Local) ServeWitness(conn peer.WitnessConn) {
-	if err := l.peers.witnesses.serve(conn, ""); err != nil {
+	if err := l.peers.witnesses.serve(conn, "", nil); err != nil {
 		l.self.log.Debug("a witness was not accepted", "remote", conn.RemoteAddr().String(), "error", err)
 	}
 }

@@ -109,6 +109,10 @@ func (c *peerClient) callLeader(ctx context.Context, method string, req, resp pr
 
 // Propose implements raftfsm.Peers. The message is the term in 8 bytes, big-endian, and the entry.
 func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) error {
+	if !l.peers.port.Connect(ctx, leader) {
+		return raftfsm.ErrNotLeader // so the entry is sent again, since it is certainly in no log
+	}
+
 	msg := make([]byte, 8, 8+len(entry))
 	binary.BigEndian.PutUint64(msg, term)
 	return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(append(msg, entry...)), new(emptypb.Empty))

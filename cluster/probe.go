@@ -25,6 +25,10 @@ const (
 func (c *peerClient) probe(ctx context.Context, firstPause, maxPause time.Duration) {
 	var wg sync.WaitGroup
 	defer wg.Wait() // not after each round: a member that is off would delay the next one
+
+	// Owner: this call; ends with ctx.
+	wg.Go(func() { c.port.WatchConnections(ctx, memberPath+"Ping", c.self.node.Load().NoteSilence) })
+
 	for pause := firstPause; ; {
 		var finds atomic.Bool // once in each round
 		for _, m := range c.otherBoards() {

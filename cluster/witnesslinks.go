@@ -29,6 +29,8 @@ const (
 	witnessPause = 500 * time.Millisecond
 	// witnessRefusalPause is the pause after the other side has answered, but no link was made.
 	witnessRefusalPause = 5 * time.Second
+	// witnessSilence is how long a link may be silent before a second one is tried.
+	witnessSilence = time.Second
 )
 
 // WitnessKeys has what follows from the cluster's tokens for witnesses. trust.Keyring explains the methods.
@@ -96,8 +98,9 @@ func (w *witnessLinks) answering(id uint64) *witnessLink {
 }
 
 // serve uses a connection until it ends. It returns an error if it does not become a link. dialed is the address
-// that this member has called; empty if the witness has called.
-func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
+// that this member has called; empty if the witness has called. If silent is set, the connection is used only if it
+// overtakes that link.
+func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string, silent *witnessLink) error {
 	defer func() { _ = conn.Close() }()
 	n, h := w.self.node.Load(), w.self.Hello()
 	if n == nil || w.self.Identity().Forming {
@@ -117,7 +120,6 @@ func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
 	refusal := w.check(n.Membership(), c.Witness)
 	if refusal == nil {
 		conn.SetMember(c.Witness.ID)
-		defer w.add(l)()
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	// Owner: this call; ends with the connection.
@@ -125,14 +127,28 @@ func (w *witnessLinks) serve(conn peer.WitnessConn, dialed string) error {
 		defer cancel()
 		w.self.log.Debug("a link with a witness has ended", "member", hex(c.Witness.ID), "error", c.Run())
 	}()
-	if refusal != nil {
+	switch {
+	case refusal != nil:
 		_ = c.Inform(ctx, link.Info{Refused: refusal.Error()}) // it is refused either way
-		c.Close()
-	} else {
+	case silent == nil || l.overtakes(ctx, silent):
+		defer w.add(l)()
 		w.keepInformed(ctx, n, l)
 	}
+	c.Close()
 	<-ctx.Done()
 	return refusal
+}
+
+// overtakes reports whether the witness answers on l, while old stays silent. This is the rule of package peer for
+// connections after an outage. A witness that waits for its disk answers on neither link, and then on both. The second
+// ping gives the answer on old the time to arrive.
+func (l *witnessLink) overtakes(ctx context.Context, old *witnessLink) bool {
+	for range 2 {
+		if _, err := l.Call(ctx, link.Request{Op: link.Ping}); err != nil {
+			return false
+		}
+	}
+	return old.Silence() >= witnessSilence
 }
 
 // check returns why a witness gets no link.
@@ -238,21 +254,35 @@ func (w *witnessLinks) infoFor(n *raftfsm.Node, l *witnessLink) link.Info {
 	return info
 }
 
-// dial connects to the witness whenever there is no link with it, until ctx ends.
+// dial connects to the witness whenever there is no link with it, or a silent one, until ctx ends.
 func (w *witnessLinks) dial(ctx context.Context, port *peer.Port) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	var busy sync.Map // the addresses of the goroutines below
+
+	type attempt struct {
+		address string
+		silent  *witnessLink
+	}
+	var busy sync.Map // the attempts of the goroutines below
+	begin := func(a attempt) {
+		if _, was := busy.LoadOrStore(a, true); was {
+			return
+		}
+		// Owner: this call; ends with ctx.
+		wg.Go(func() {
+			defer busy.Delete(a)
+			w.dialOnce(ctx, port, a.address, a.silent)
+		})
+	}
+
 	for ; ctx.Err() == nil && w.self.cfg.WitnessKeys != nil; wait.Tick(ctx.Done(), w.dialPause()) {
 		for _, address := range w.addresses() {
-			if _, was := busy.LoadOrStore(address, true); was {
-				continue
+			begin(attempt{address: address})
+		}
+		for _, l := range w.all() {
+			if l.Silence() >= witnessSilence && !strings.HasSuffix(l.address, ":0") {
+				begin(attempt{l.address, l})
 			}
-			// Owner: this call; ends with ctx.
-			wg.Go(func() {
-				defer busy.Delete(address)
-				w.dialOnce(ctx, port, address)
-			})
 		}
 	}
 }
@@ -282,11 +312,11 @@ func (w *witnessLinks) addresses() (out []string) {
 	return out
 }
 
-func (w *witnessLinks) dialOnce(ctx context.Context, port *peer.Port, address string) {
+func (w *witnessLinks) dialOnce(ctx context.Context, port *peer.Port, address string, silent *witnessLink) {
 	conn, err := port.DialWitness(ctx, address)
 	if err == nil {
 		defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-		err = w.serve(conn, address)
+		err = w.serve(conn, address, silent)
 	}
 	if err == nil {
 		return

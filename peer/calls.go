@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
@@ -112,6 +113,31 @@ func (p *Port) Invoke(ctx context.Context, id uint64, method string, req, resp p
 	}
 	defer p.clients.release(k)
 	return k.conn.Invoke(ctx, method, req, resp)
+}
+
+// Connect waits until calls to member id have a connection. It returns false if an attempt to make one has failed, or
+// ctx has ended. After an error of Invoke, a caller would not know whether its request was sent.
+func (p *Port) Connect(ctx context.Context, id uint64) bool {
+	k, err := p.clients.acquire(id)
+	if err != nil {
+		return false
+	}
+	defer p.clients.release(k)
+
+	for {
+		state := k.conn.GetState()
+		switch state {
+		case connectivity.Ready:
+			return true
+		case connectivity.TransientFailure, connectivity.Shutdown:
+			return false
+		case connectivity.Idle:
+			k.conn.Connect()
+		}
+		if !k.conn.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
 }
 
 // Forget drops all that is kept about a member that was removed. Calls that have begun still get

@@ -22,6 +22,10 @@ type conn struct {
 	counters *memberCounters // nil before the greeting, and for other purposes than Raft and Call
 
 	handshakeDone chan struct{} // closed when the handshake has ended; nil without TLS
+
+	raw    net.Conn // without TLS; never changes
+	readAt moment   // when bytes were last read
+	dueAt  moment   // when an answer to the bytes written since then is due; see silence.go
 }
 
 // startTLS replaces the connection by one with TLS, and does the handshake.
@@ -36,6 +40,9 @@ func (c *conn) startTLS(ctx context.Context, t *tls.Conn) error {
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.noteRead()
+	}
 	c.set.received.Add(int64(n))
 	c.counters.addReceived(n, err)
 	isStreamBroken := err != nil && c.caller.Purpose == Raft && !isTimeout(err)
@@ -47,6 +54,7 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(b []byte) (int, error) {
+	c.noteWrite(len(b))
 	n, err := c.Conn.Write(b)
 	c.set.sent.Add(int64(n))
 	c.counters.addSent(n, err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // connSet has the open connections of a port, in both directions, and counts their traffic.
@@ -13,6 +14,9 @@ type connSet struct {
 	onStreamBroken func(id uint64) // see Config.OnStreamBroken
 	sent, received atomic.Int64
 	closed         atomic.Bool // set it before closing the connections, so that none is added after them
+
+	opened    time.Time
+	answerDue chan struct{} // of capacity 1; a value means that a connection may wait for an answer
 
 	// mu guards the fields below. No other mutex is taken while it is held.
 	mu        sync.Mutex
@@ -24,7 +28,7 @@ type connSet struct {
 // newConn adds raw to the open connections. to and purpose are those of a call by this member; to is 0 if
 // another one calls. If the port is closed, newConn closes raw and returns nil.
 func (s *connSet) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
-	c := &conn{Conn: raw, set: s, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
+	c := &conn{Conn: raw, raw: raw, set: s, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed.Load() {

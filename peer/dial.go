@@ -58,6 +58,7 @@ func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (net.Conn, 
 		return nil, err
 	}
 	p.noteRoute(answer)
+	p.open.noteDialed(c)
 	// Calls need a new connection only if the old one has ended. The spare one has probably ended in the same way.
 	p.lendSpare(answer, purpose == Call)
 	return c, nil
@@ -200,7 +201,11 @@ func (p *Port) connectOnce(ctx context.Context, a attempt, plain bool) greetResu
 	if network == "tcp" && p.cfg.LocalAddr.IsValid() {
 		d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(p.cfg.LocalAddr, 0))
 	}
-	raw, err := cmp.Or[dialer](p.cfg.Machine, d).DialContext(ctx, network, address)
+	machine := cmp.Or[dialer](p.cfg.Machine, d)
+	if a.purpose == Raft || a.purpose == Call { // clients wait for these
+		machine = wait.EagerDialer{Dialer: machine}
+	}
+	raw, err := machine.DialContext(ctx, network, address)
 	if err != nil {
 		return greetResult{err: err}
 	}

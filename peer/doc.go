@@ -16,4 +16,5 @@
 // Members are called by ID. Config.Addresses returns where a member may be found. As another member may
 // have got that address, the port checks that the ID in the answer is the one that was called.
 // If no address answers, it uses a connection that the member has made itself: see lend.go.
+// After an outage, new connections replace the old ones: see silence.go.
 package peer

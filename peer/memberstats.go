@@ -43,6 +43,14 @@ type memberCounters struct {
 
 	roundTrips, roundTripNanos atomic.Uint64
 	buckets                    [16]atomic.Uint64
+	newestRoundTrips           [2]atomic.Int64
+
+	// These are for silence.go.
+	heardAt    moment                 // when bytes were last read on a connection on which this member calls
+	silentAt   moment                 // since when the member was last found silent
+	dialedAt   moment                 // when the newest connection was made
+	newestPath atomic.Pointer[string] // of that connection
+	isChecked  atomic.Bool            // checkSilence runs
 
 	// connSet.mu guards the fields below.
 	conns       int       // open connections
@@ -157,5 +165,10 @@ func (l *memberCounters) addRoundTrip(took time.Duration) {
 	if i, _ := slices.BinarySearch(RoundTripBounds, took.Seconds()); i < len(RoundTripBounds) {
 		l.buckets[i].Add(1)
 	}
-	l.roundTrips.Add(1)
+	l.newestRoundTrips[l.roundTrips.Add(1)%2].Store(int64(took))
+}
+
+// typicalRoundTrip returns the shorter of the last two round trips, since one may have met a pause.
+func (l *memberCounters) typicalRoundTrip() time.Duration {
+	return time.Duration(min(l.newestRoundTrips[0].Load(), l.newestRoundTrips[1].Load()))
 }

@@ -138,6 +138,7 @@ func newPort(cfg Config) *Port {
 		open: connSet{
 			onStreamBroken: cfg.OnStreamBroken,
 			conns:          make(map[*conn]struct{}), counters: make(map[uint64]*memberCounters),
+			opened: time.Now(), answerDue: make(chan struct{}, 1),
 		},
 		plainAddrs: make(map[string]bool), unusedLent: make(map[uint64]int),
 		spares: make(map[uint64]*spare), routes: make(map[uint64]Route),
@@ -220,6 +221,7 @@ func (p *Port) greetAndDispatch(c *conn) {
 	switch c.caller.Purpose {
 	case Raft:
 		conns = p.incomingRaft
+		p.clients.endBackoff(c.caller.ID) // it may be a leader that has been out of reach
 	case Call, Ask:
 		conns = p.incomingCalls
 	case Lend, Spare:
@@ -246,7 +248,10 @@ func (p *Port) Notices() []Notice { return p.cfg.Notices.Recent() }
 // got another address: connections to the old one would only end after a timeout.
 func (p *Port) CloseConnections(id uint64) {
 	p.clients.interrupt(id) // gRPC may wait before it tries again
-	p.open.closeMatching(func(c *conn) bool { return c.callee == id || c.caller.ID == id })
+	p.open.closeMatching(func(c *conn) bool {
+		isGreeted := c.callee == id && c.addr != "" // one that is being made may be the only attempt at the new address
+		return isGreeted || c.caller.ID == id
+	})
 }
 
 // Renew makes new calls use new connections, which present the current certificate. Calls that have begun end

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"net"
 	"slices"
+
+	"limpet/internal/wait"
 )
 
 // errWitness means that the caller is a witness, which sends no greeting of this package.
@@ -29,7 +31,8 @@ func (w WitnessConn) SetMember(id uint64) { w.setMember(id) }
 func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
 	defer cancel()
-	raw, err := cmp.Or[dialer](p.cfg.Machine, p.cfg.Network.Dialer()).DialContext(ctx, "tcp", addr)
+	machine := wait.EagerDialer{Dialer: cmp.Or[dialer](p.cfg.Machine, p.cfg.Network.Dialer())}
+	raw, err := machine.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return WitnessConn{}, err
 	}

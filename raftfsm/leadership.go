@@ -110,3 +110,9 @@ func (n *Node) NoteGreeting(member uint64) {
 		n.transport.NoteReturn(id, term)
 	}
 }
+
+// NoteSilence tells the node that its calls to a member may hang, while later ones use a new connection.
+func (n *Node) NoteSilence(member uint64) {
+	n.proposer.forgetCallsTo(member)
+	n.reader.cancelCallTo(member)
+}

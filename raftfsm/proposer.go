@@ -49,7 +49,7 @@ type batch struct {
 	future     raft.ApplyFuture // set if it went to this member's own log
 	group      uint64           // number of the group in which it went there
 	awaited    bool             // a goroutine waits for the future
-	isOnItsWay bool             // the call to the leader has not returned
+	calls      *leaderCalls     // counts the call to the leader; nil once that has returned
 	cancelCall func()           // ends that call; nil unless it was sent to the leader
 }
 
@@ -87,11 +87,12 @@ type route struct {
 	term     uint64 // term in which the leader leads, as far as this member knows
 }
 
-// leaderCalls counts the entries that are on their way to the leader of a term.
+// leaderCalls counts the entries that are on their way to the leader of a term, over one connection.
 type leaderCalls struct {
 	term      uint64
-	forwarded int // without those in heldThere
-	heldThere int // the leader may be holding these
+	leader    uint64 // 0 until an entry is sent
+	forwarded int    // without those in heldThere
+	heldThere int    // the leader may be holding these
 }
 
 // proposer puts proposals into entries. While one entry is written to the log, new proposals wait
@@ -358,7 +359,7 @@ func (p *proposer) forwardLocked(to route) {
 		p.calls = &leaderCalls{term: to.term}
 	}
 	hasLeader := to.leader != 0 && !time.Now().Before(p.pausedUntil)
-	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.mayForwardLocked(to) {
+	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.mayForwardLocked() {
 		b, count := p.nextBatchLocked(), &p.calls.forwarded
 		b.term = to.term
 		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
@@ -367,7 +368,8 @@ func (p *proposer) forwardLocked(to route) {
 		}
 		*count++
 		ctx, cancel := context.WithCancel(p.ctx)
-		b.isOnItsWay, b.cancelCall = true, cancel
+		p.calls.leader = to.leader
+		b.calls, b.cancelCall = p.calls, cancel
 		p.pending[b.number] = b
 		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
@@ -379,15 +381,24 @@ func (p *proposer) forwardLocked(to route) {
 	}
 }
 
+// forgetCallsTo lets new entries go to a leader although the calls that are on their way to it have not returned.
+func (p *proposer) forgetCallsTo(leader uint64) {
+	p.mu.Lock()
+	if p.calls != nil && p.calls.leader == leader {
+		p.calls = nil
+	}
+	p.sendAndUnlock()
+}
+
 // mayForwardLocked reports whether another entry may be sent. The bound of the bytes is the same on every member, since
 // it is the leader that keeps these entries, and it may have little memory.
 //
 // A call costs as much CPU time as many commands. So while a call is under way that the leader answers without
 // holding it, a further one must be at least as large. Otherwise most entries of a busy member have a single command.
-func (p *proposer) mayForwardLocked(to route) bool {
+func (p *proposer) mayForwardLocked() bool {
 	size, largest := 0, 0
 	for _, b := range p.pending {
-		if !b.isOnItsWay || b.term != to.term {
+		if b.calls != p.calls {
 			continue
 		}
 		size += len(b.entry)
@@ -405,7 +416,7 @@ func (p *proposer) forwardBatch(ctx context.Context, to route, b *batch, count *
 	p.mu.Lock()
 	b.cancelCall()
 	*count--
-	b.isOnItsWay = false
+	b.calls = nil
 	if errors.Is(err, ErrNotLeader) {
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)

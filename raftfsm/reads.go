@@ -1,9 +1,11 @@
 package raftfsm
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,6 +33,8 @@ type reader struct {
 	node       *Node
 	requests   chan *readRequest
 	leaderSeen chan struct{} // of capacity 1; a value makes waiting reads try again, since there is a leader
+
+	cancelCall atomic.Pointer[context.CancelFunc] // ends the newest question to another member
 }
 
 // ReadIndex returns when the published view has every write that was acknowledged before the call,
@@ -128,6 +132,7 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
+		r.cancelCall.Store(&cancel)
 		index, err = n.history.askReadIndex(ctx)
 	}
 	if err == nil {
@@ -137,6 +142,14 @@ func (r *reader) awaitConfirmedIndex() error {
 		n.cfg.Observe.Wait(time.Since(began), err != nil)
 	}
 	return err
+}
+
+// cancelCallTo makes the waiting reads ask again, if their question may have gone to that member.
+func (r *reader) cancelCallTo(member uint64) {
+	cancel := r.cancelCall.Load()
+	if cancel != nil && cmp.Or(r.node.Leader(), member) == member {
+		(*cancel)()
+	}
 }
 
 // waitUntilCaughtUp runs at the start. It calls setReady when this member has everything that was

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync"
 	"time"
@@ -184,6 +185,14 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 func (t *witnessTransport) requestVote(id raft.ServerID, op link.Op, term uint64, last link.Position) (witnessTerm uint64, granted bool, err error) {
 	req := link.Request{Op: op, Term: term, At: last}.With(link.Restarted, t.node.role.newestLeader.Load() == nil)
 	resp, err := t.call(t.node.ctx, id, req)
+	// raft asks only once in an election, and a new link may be about to replace the one that has ended.
+	for end := time.Now().Add(2 * t.node.cfg.ElectionTimeout); errors.Is(err, link.ErrClosed); {
+		if time.Now().After(end) || !wait.Sleep(t.node.ctx.Done(), pollPause) {
+			break
+		}
+		resp, err = t.call(t.node.ctx, id, req)
+	}
+
 	if err == nil && resp.Last.After(last) {
 		t.copier.request(id)
 	}

@@ -151,7 +151,8 @@ func (l *links) dialMissing() {
 
 func (l *links) dial(address string, t *target) {
 	ctx, cancel := context.WithTimeout(l.ctx, connectTimeout)
-	conn, err := l.dialer.DialContext(ctx, "tcp", address)
+	conn, err := wait.EagerDialer{Dialer: l.dialer}.DialContext(ctx, "tcp", address)
+	hasTimedOut := err != nil && ctx.Err() != nil
 	cancel()
 	began := time.Now()
 	if err == nil {
@@ -160,7 +161,7 @@ func (l *links) dial(address string, t *target) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	switch {
-	case err == nil && time.Since(began) > 2*time.Second, errors.Is(err, syscall.ECONNREFUSED):
+	case err == nil && time.Since(began) > 2*time.Second, errors.Is(err, syscall.ECONNREFUSED), hasTimedOut:
 		t.pause = 0
 	case conn == nil:
 		t.pause = 2 * dialPause

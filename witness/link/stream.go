@@ -2,6 +2,7 @@ package link
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -30,12 +31,13 @@ const (
 type stream struct {
 	conn     net.Conn
 	opened   time.Time
-	lastRead atomic.Int64 // time from opened until bytes last arrived
+	lastRead atomic.Int64  // time from opened until bytes last arrived
+	patience time.Duration // for the next bytes; 0: maxSilence
 }
 
 // Read implements io.Reader.
 func (s *stream) Read(b []byte) (int, error) {
-	_ = s.conn.SetReadDeadline(time.Now().Add(maxSilence)) // fails only if the read fails, too
+	_ = s.conn.SetReadDeadline(time.Now().Add(cmp.Or(s.patience, maxSilence))) // fails only if the read fails, too
 	n, err := s.conn.Read(b)
 	if n > 0 {
 		s.lastRead.Store(int64(time.Since(s.opened)))

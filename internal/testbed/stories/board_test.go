@@ -38,6 +38,7 @@ type board struct {
 	seen    *watcher        // at this member
 
 	isOnLAN bool // its broadcasts reach the other boards
+	listens bool // its witness accepts connections
 
 	process  *process     // nil: none runs
 	starts   atomic.Int64 // of its member
@@ -123,6 +124,14 @@ func (b *board) machineOf(host *sim.Host) server.Machine {
 func (b *board) runWitness(ctx context.Context, host *sim.Host) error {
 	cfg := *b.witness
 	cfg.Machine, cfg.Logger = host, b.log
+	if b.listens {
+		l, err := host.Listen("tcp", b.ip+":2390")
+		if err != nil {
+			return err
+		}
+		cfg.Listener = l
+	}
+
 	w, err := witness.Open(cfg)
 	if err != nil {
 		return err

@@ -36,6 +36,11 @@
 // change their token. A story also fails if one of these takes longer than its budget of election timeouts and syncs
 // (slowcards_test.go). make sim runs one such story for every four others.
 //
+// # Poor links
+//
+// The stories of slow cards also run on Wi-Fi, on a VPN that loses packets, and with a round trip of 400 ms. Each host
+// pauses, and one or all have outages of up to half a minute. The same budgets apply (poorlinks_test.go).
+//
 // # An owner who errs
 //
 // These stories have a site with a token, a spare machine, and an owner who does things in any order: empty a data

@@ -25,7 +25,8 @@ var (
 	startSteps = []string{"observe raft", "note own leadership", "apply"}
 )
 
-// budget is how long something may take on slow cards: election timeouts, and syncs of the slowest card.
+// budget is how long something may take on slow cards: election timeouts, and syncs of the slowest card. On a poor
+// line, each sync also stands for one way of a message.
 type budget struct{ timeouts, syncs time.Duration }
 
 // The budgets include pauses and delayed starts. Those with an election allow for a second term.
@@ -45,7 +46,8 @@ type slowStory struct {
 	*story
 	slowest time.Duration
 	cards   map[*board]time.Duration
-	areSame bool // all cards are as slow as the slowest
+	areSame bool     // all cards are as slow as the slowest
+	line    sim.Line // between all boards
 }
 
 func TestSlowCards(all *testing.T) {
@@ -58,18 +60,27 @@ func TestSlowCards(all *testing.T) {
 	}
 }
 
-// tellSlowly runs the story of a seed. Twenty seeds in a row have each shape with each speed, and the first one has a
-// witness on the slowest cards.
-func tellSlowly(t *testing.T, network *sim.Network, seed uint64) {
+// newSlowStory returns a story without boards. The caller must call end.
+func newSlowStory(t *testing.T, network *sim.Network, seed uint64) *slowStory {
 	s := &slowStory{
 		story:   newStory(t, network, shapes[(seed+1)%uint64(len(shapes))], seed),
 		slowest: syncMillis[(seed+3)%uint64(len(syncMillis))] * time.Millisecond,
 		cards:   make(map[*board]time.Duration),
 		areSame: seed/20%2 == 0,
 	}
-	defer s.end()
 	s.diskTime = 10 * s.slowest
-	s.beforeStart = s.insertCard
+	s.beforeStart = func(b *board) {
+		s.insertCard(b)
+		s.setLines(b, s.line)
+	}
+	return s
+}
+
+// tellSlowly runs the story of a seed. Twenty seeds in a row have each shape with each speed, and the first one has a
+// witness on the slowest cards.
+func tellSlowly(t *testing.T, network *sim.Network, seed uint64) {
+	s := newSlowStory(t, network, seed)
+	defer s.end()
 
 	s.found()
 	events := []func(){
@@ -123,7 +134,7 @@ func (s *slowStory) insertCard(b *board) {
 func (s *slowStory) within(what string, cond func() bool, budgets ...budget) {
 	var limit time.Duration
 	for _, b := range budgets {
-		limit += b.timeouts*electionTimeout + b.syncs*s.slowest
+		limit += b.timeouts*electionTimeout + b.syncs*(s.slowest+s.line.Delay)
 	}
 
 	began := time.Now()

@@ -70,6 +70,8 @@ type story struct {
 	broken map[[2]*board]bool // by sender and receiver: lines that are cut, or too slow for raft
 	grows  bool               // members may be added while one is off
 
+	witnessListens bool // else only the witness connects
+
 	backup      server.Backup // of all members
 	memoryBytes int64         // of each member; 0: that of the process
 	configure   func(*board)  // if set, it changes the settings of each new member
@@ -255,6 +257,7 @@ func (s *story) addWitness() *board {
 		s.t.Fatal(err)
 	}
 	b := s.addBoard("w")
+	b.listens = s.witnessListens
 	b.witness = &witness.Config{
 		Dir: filepath.Join(s.dir, b.name), Invite: invite, Name: b.name, MaxLogBytes: witness.DefaultMaxLogBytes,
 	}

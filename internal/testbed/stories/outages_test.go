@@ -1,0 +1,104 @@
+package stories
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"limpet/internal/testbed/sim"
+)
+
+const (
+	// afterOutage is how long a host may take for a write once its link is back.
+	afterOutage = 1500 * time.Millisecond
+	// afterSteppingDown replaces it if the only possible leader has just lost its quorum. It skips one election.
+	afterSteppingDown = 5 * time.Second
+)
+
+// TestWriteFollowsAnOutageSoon has outages that end just after a retransmission of TCP, among others.
+func TestWriteFollowsAnOutageSoon(t *testing.T) {
+	onShapes(t, func(s *story) {
+		s.setLines(nil, wifi)
+		for _, millis := range []time.Duration{1700, 3400, 4000, 7000, 31000} {
+			for _, role := range []string{"follower", "leader"} {
+				b, followers := s.roles()
+				if role == "follower" {
+					b = followers[0]
+				}
+				s.wantWriteAfterOutage(role, b, b, millis*time.Millisecond, afterOutage)
+			}
+		}
+	}, "three", "two and a witness")
+}
+
+// wantWriteAfterOutage cuts off one board, and writes at a member.
+func (s *story) wantWriteAfterOutage(role string, cut, member *board, length, limit time.Duration) {
+	w := s.writeSteadily(member)
+	defer w.stop()
+	time.Sleep(3*time.Second + upTo(s.random, time.Second))
+
+	s.network.Outage(cut.host, length)
+	time.Sleep(length)
+	took := w.await(s)
+	s.step("%v after an outage of %v at the %s", took, length, role)
+	if took > limit {
+		s.violation("the first write came %v after an outage of %v at the %s", took, length, role)
+	}
+}
+
+// TestWitnessReturnsSoonAfterAnOutage has a board that needs the witness for each write. A witness that
+// does not listen is like one behind NAT.
+func TestWitnessReturnsSoonAfterAnOutage(t *testing.T) {
+	for _, listens := range []bool{true, false} {
+		t.Run(fmt.Sprint("listens=", listens), func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				s := newStory(t, network, shapes[2], 1)
+				defer s.end()
+				s.witnessListens = listens
+				s.startBoards()
+				leader, followers := s.roles()
+				s.switchOff(followers[0])
+
+				for _, millis := range []time.Duration{1700, 3400, 4000, 7000, 31000} {
+					limit := afterOutage
+					if millis > 2000 && millis <= 7000 {
+						limit = afterSteppingDown
+					}
+					s.wantWriteAfterOutage("witness", s.boards[2], leader, millis*time.Millisecond, limit)
+				}
+			})
+		})
+	}
+}
+
+// TestOldPrefixEnds has boards that get a second subnet, and lose the first one later.
+func TestOldPrefixEnds(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newAddressStory(t, network, layouts[0], 1)
+		defer s.end()
+		s.begin(true)
+		next := func(b *board) sim.Interface { return link("wlan0", "lan", "192.168.2.%d/24", s.hosts[b]) }
+		for _, b := range s.boards {
+			b.host.SetInterfaces(append(s.interfaces(b), next(b))...)
+		}
+		time.Sleep(20 * time.Second)
+
+		var writers []*steadyWriter
+		for _, b := range s.boards {
+			b.host.SetInterfaces(next(b))
+			writers = append(writers, s.writeSteadily(b))
+		}
+		began := time.Now()
+		time.Sleep(100 * time.Millisecond)
+		for _, w := range writers {
+			defer w.stop()
+			w.await(s.story)
+		}
+		s.step("all members write after %v", time.Since(began))
+		if took := time.Since(began); took > 5*time.Second {
+			s.violation("the members have needed %v for a write", took)
+		}
+	})
+}
