@@ -24,7 +24,7 @@ const portChecks = 5
 const pollPause = CandidateDelay / portChecks
 
 // elector replaces a leader sooner than raft would: one whose process has ended, one that does not answer, and this
-// member if its disk is slow or it makes no progress.
+// member if its disk or its link is slow, or it makes no progress.
 type elector struct {
 	node        *Node
 	commits     pace.Standstill // of the commit index, while this member leads
@@ -34,6 +34,7 @@ type elector struct {
 
 	testsDisk   atomic.Bool                             // the write of diskAnswers runs
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection
+	movedAt     atomic.Pointer[time.Time]               // when it last handed over for its link
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
 	candidacies atomic.Uint32                           // of this member, since there was a leader
 	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
@@ -240,10 +241,6 @@ func (e *elector) leadWithFastDisk() {
 			continue // no other disk is much faster
 		}
 		n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk", "write", ours, "to", string(to), "write-there", theirs)
-		ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
-		if err := n.HandOver(ctx, memberID(to)); err != nil {
-			n.log.Warn("leadership could not be handed over", "error", err)
-		}
-		cancel()
+		e.handOverFor("had a slow disk", to)
 	}
 }

@@ -54,6 +54,19 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	return n.elector.await(ctx, func() (bool, error) { return n.raft.CurrentTerm() > term, nil })
 }
 
+// handOverFor is HandOver for a fault of this member, which cause describes. It reports whether it has succeeded.
+func (e *elector) handOverFor(cause string, to raft.ServerID) bool {
+	n := e.node
+	ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
+	defer cancel()
+
+	if err := n.HandOver(ctx, memberID(to)); err != nil {
+		n.log.Warn("leadership could not be handed over", "error", err)
+		return false
+	}
+	return true
+}
+
 // passOn keeps new entries back until the member has the whole log, which it needs to be elected. Then it asks the
 // member to start an election, and resigns. If the member refuses, the entries go to this member's log after all.
 func (e *elector) passOn(ctx context.Context, term uint64, to raft.ServerID) error {

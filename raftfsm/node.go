@@ -134,7 +134,7 @@ func (n *Node) openAll() error {
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
-		Screen: n.screen,
+		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime,
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{
@@ -226,6 +226,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	n.wg.Go(func() { n.trimmer.run(n.ctx, n.raft) })
 	n.wg.Go(n.waitUntilCaughtUp)
 	n.wg.Go(n.elector.leadWithFastDisk)
+	n.wg.Go(n.elector.leadWithGoodLink)
 	n.wg.Go(n.elector.watchProgress)
 	n.wg.Go(n.fetcher.run)
 	n.wg.Go(n.elector.watchLeaderContact)

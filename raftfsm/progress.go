@@ -227,4 +227,3 @@ func enoughAgree[T any](ctx context.Context, within time.Duration, needed int, a
 	}
 	return needed == 0
 }
-

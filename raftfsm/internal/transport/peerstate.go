@@ -52,6 +52,7 @@ type Peer struct {
 	interrupted                bool   // raft ends, so nothing may wait for the member
 	removed                    bool   // it was removed from raft's configuration
 	appendStats                AppendStats
+	roundTrips                 roundTrips
 }
 
 func newPeerState() *Peer {
@@ -159,14 +160,15 @@ func (p *Peer) noteConfirmed(sent time.Time, follows bool) {
 }
 
 // Following returns up to where the member has the log of the leader of term, and whether it has
-// answered a call that was sent after since.
+// answered a call that was sent after since. It allows for two round trips more: that of the last heartbeat that was
+// answered, and that of the next one.
 func (p *Peer) Following(term uint64, since time.Time) (match uint64, follows bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.matchTerm == term {
 		match = p.match
 	}
-	return match, p.silentSince.IsZero() && p.confirmedAt.After(since)
+	return match, p.silentSince.IsZero() && p.confirmedAt.After(since.Add(-2*p.roundTrips.median()))
 }
 
 // SetMatch records that a witness needs no entry up to index.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"time"
@@ -39,6 +40,8 @@ const (
 	CanLead
 	// Candidacy says that the caller is writing its own vote, and will then ask for votes. The answer does not matter.
 	Candidacy
+	// quorumTime asks in what time the member reaches a quorum. LastLog of a yes has it in nanoseconds.
+	quorumTime
 )
 
 const (
@@ -98,6 +101,26 @@ func (t *Transport) Ask(id raft.ServerID, q Question) bool {
 	return err == nil
 }
 
+// AskQuorumTime returns the result of Config.QuorumTime at a member; 0 if it gives none, or ctx ends.
+func (t *Transport) AskQuorumTime(ctx context.Context, id raft.ServerID) time.Duration {
+	result := make(chan time.Duration, 1)
+	// Owner: the transport below; ends with the answer, or with its timeout.
+	go func() {
+		defer close(result)
+		resp, err := t.send(id, Question{Kind: quorumTime})
+		if err == nil && resp.Term == 0 { // else it has refused a heartbeat
+			result <- time.Duration(resp.LastLog)
+		}
+	}()
+
+	select {
+	case took := <-result:
+		return took
+	case <-ctx.Done():
+		return 0
+	}
+}
+
 // send sends a question, and returns the answer.
 func (t *Transport) send(id raft.ServerID, q Question) (*raft.AppendEntriesResponse, error) {
 	req := &raft.AppendEntriesRequest{RPCHeader: t.header(), Term: 1}
@@ -119,6 +142,8 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	case q.Kind == noQuestion:
 		t.behind.Excuse(q.Stalled)
 		return false
+	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
+		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime())}, nil)
 	case q.Kind <= Candidacy && t.cfg.Answer(raft.ServerID(req.ID), q):
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
 	default:

@@ -42,6 +42,8 @@ type Config struct {
 	Images        Images
 	// Answer returns this member's answer to the Ask of another one.
 	Answer func(from raft.ServerID, q Question) bool
+	// QuorumTime returns this member's answer to AskQuorumTime. It may take some seconds.
+	QuorumTime func() time.Duration
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
@@ -91,6 +93,7 @@ type Transport struct {
 	heartbeats  sync.RWMutex // read-locked while a heartbeat is handled
 
 	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
+	entryBytesSent               atomic.Int64
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -136,6 +139,9 @@ func (t *Transport) Go(f func()) { t.wg.Go(f) }
 func (t *Transport) Appends() (sent, received uint64) {
 	return t.appendsSent.Load(), t.appendsReceived.Load()
 }
+
+// EntryBytesSent returns the size of all entries that were sent, once for each member.
+func (t *Transport) EntryBytesSent() int64 { return t.entryBytesSent.Load() }
 
 func (t *Transport) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.cfg.Self), Addr: []byte(t.cfg.Self)}
