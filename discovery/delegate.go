@@ -51,6 +51,7 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 
 // NotifyPingComplete is called with a node that has answered a probe.
 func (d *delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
+	d.g.memberLog.noteUDPAnswer(n.Name)
 	d.g.noteIf(d.g.table.markAnswered(n.Name))
 }
 

@@ -19,6 +19,9 @@ const (
 	// other hosts share one entry.
 	maxWarned  = 64
 	otherHosts = "others"
+	// blockedProbes is how many probes in a row must fail by UDP only, before a firewall is suspected. On a link that
+	// loses every fifth packet, that happens once in 27 000 tries.
+	blockedProbes = 10
 )
 
 // memberLog receives the log of memberlist. Most of it has the level debug. It finds four messages
@@ -37,8 +40,9 @@ type memberLog struct {
 	// isBehindNAT, if set, reports whether probes of a node by UDP may fail without a firewall.
 	isBehindNAT func(node string) bool
 
-	mu         sync.Mutex // guards warned
+	mu         sync.Mutex // guards the fields below
 	lastWarned map[string]time.Time
+	tcpOnly    map[string]int // by node: probes that only TCP has answered, since the last answer by UDP
 }
 
 // knownWarnings has the texts that an operator can act on, and the advice for each.
@@ -57,7 +61,7 @@ func (l *memberLog) Write(line []byte) (int, error) {
 		l.onSuspect(node)
 	}
 	probed, isAboutUDP := between(text, "able to connect to ", " over TCP")
-	isExpected := isAboutUDP && l.isBehindNAT != nil && l.isBehindNAT(probed)
+	isExpected := isAboutUDP && !l.blocksUDP(probed)
 	for _, c := range knownWarnings {
 		if !isExpected && strings.Contains(text, c.text) {
 			l.warn(l.findRemote(text), c.advice)
@@ -66,6 +70,28 @@ func (l *memberLog) Write(line []byte) (int, error) {
 	}
 	l.log.Debug("gossip: " + text)
 	return len(line), nil
+}
+
+// blocksUDP counts a probe that a node has answered only by TCP. It reports whether a firewall is the likely reason.
+func (l *memberLog) blocksUDP(node string) bool {
+	if l.isBehindNAT != nil && l.isBehindNAT(node) {
+		return false
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.tcpOnly == nil || len(l.tcpOnly) > maxWarned { // each process has a new name
+		l.tcpOnly = make(map[string]int)
+	}
+	l.tcpOnly[node]++
+	return l.tcpOnly[node] >= blockedProbes
+}
+
+// noteUDPAnswer is called when a node has answered a probe by UDP.
+func (l *memberLog) noteUDPAnswer(node string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.tcpOnly, node)
 }
 
 // warn logs a warning about a host, at most once in warnInterval.

@@ -55,8 +55,17 @@ func TestMemberLog(t *testing.T) {
 
 	expect("[DEBUG] memberlist: failed to join 10.0.0.3:2382: no installed keys could decrypt the message", "its token differs", "remote=10.0.0.3:2382")
 	expect("[ERR] memberlist: Push/Pull with known failed: no installed keys could decrypt the message", "its token differs", "remote=10.0.0.9:2382")
-	expect("[WARN] memberlist: Was able to connect to known over TCP but UDP probes failed, "+
-		"network may be misconfigured", "allow UDP traffic", "remote=10.0.0.9:2382")
+
+	const tcpOnly = "[WARN] memberlist: Was able to connect to known over TCP but UDP probes failed, " +
+		"network may be misconfigured"
+	for range 3 { // a link that loses packets
+		l.noteUDPAnswer("known")
+		for range blockedProbes - 1 {
+			expect(tcpOnly, "", "")
+		}
+	}
+	expect(tcpOnly, "allow UDP traffic", "remote=10.0.0.9:2382")
+
 	expect("[ERR] memberlist: failed to receive: encryption is configured but remote state is not encrypted from=10.0.0.4:1", "without a token", "10.0.0.4:1")
 	expect("[DEBUG] memberlist: failed to join 10.0.0.5:1: remote state is encrypted and encryption is not configured", "this member has none", "10.0.0.5:1")
 	expect("[ERR] memberlist: Decrypt packet failed: unsupported encryption version 71 from=10.0.0.6:80", "", "")
