@@ -70,7 +70,7 @@ func printAddresses(w *strings.Builder, members []cluster.MemberReport) {
 
 // printMembers prints a table of the members, sorted by name.
 func printMembers(w *strings.Builder, r *cluster.Report) {
-	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION"}}
+	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION", "RTT"}}
 	// If no member answers, not even the one that reports, the states are not known.
 	known := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.Answers })
 	byName := slices.SortedStableFunc(slices.Values(r.Members), func(a, b cluster.MemberReport) int {
@@ -97,7 +97,7 @@ func printMembers(w *strings.Builder, r *cluster.Report) {
 		if m.SyncMicro > 0 {
 			disk = (time.Duration(m.SyncMicro) * time.Microsecond).Round(10 * time.Microsecond).String()
 		}
-		t.Add(cmp.Or(m.Name, "-"), m.ID, m.Role, state, lag, contact, disk, m.Version)
+		t.Add(cmp.Or(m.Name, "-"), m.ID, m.Role, state, lag, contact, disk, m.Version, roundTripText(m.RoundTripMicro))
 	}
 	_ = t.Print(w, 0, 7) // a Builder does not fail
 	printAddresses(w, byName)
@@ -106,6 +106,17 @@ func printMembers(w *strings.Builder, r *cluster.Report) {
 			fmt.Fprintf(w, "%s replaces %s\n", cmp.Or(m.Name, m.ID), m.Replaces)
 		}
 	}
+}
+
+func roundTripText(micros int64) string {
+	took := time.Duration(micros) * time.Microsecond
+	switch {
+	case took == 0:
+		return "-"
+	case took < time.Millisecond:
+		return max(took.Round(10*time.Microsecond), 10*time.Microsecond).String()
+	}
+	return took.Round(time.Millisecond).String()
 }
 
 func contactText(ago time.Duration) string {

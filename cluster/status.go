@@ -173,6 +173,9 @@ func (s *statusReporter) memberReports(ctx context.Context, n *raftfsm.Node) []M
 				p.SinceAnswer = s.peers.lastAnswers.silence(m.ID, p.SinceAnswer)
 			}
 			r.ContactMs, r.StuckMs = max(p.SinceAnswer.Milliseconds(), -1), p.Stuck.Milliseconds()
+			if r.Answers {
+				r.RoundTripMicro = p.RoundTrip.Microseconds()
+			}
 			if t := report.TransferReport(p.Transfer); t != (report.TransferReport{}) {
 				r.Transfer = &t
 			}

@@ -156,7 +156,10 @@ func (f *witnessFeed) sendHeartbeats() {
 		}
 		if last := f.lastSent.Load(); last == nil || time.Since(*last) >= pause {
 			commit := link.Position(f.node.history.committed())
-			_ = f.call(link.Request{Op: link.Heartbeat, At: commit}) // exchange has recorded the outcome
+			began := time.Now()
+			if f.call(link.Request{Op: link.Heartbeat, At: commit}) == nil { // exchange has recorded the outcome
+				f.peer.NoteRoundTrip(time.Since(began))
+			}
 		}
 	}
 }

@@ -45,7 +45,7 @@ var stateTitles = map[finding.Level]string{
 type memberView struct {
 	Name, ID, Role, State, Version string
 	Lag, Contact, Disk             string
-	WitnessLog, Damage             string
+	WitnessLog, Damage, RoundTrip  string
 	Console                        string        // URL; empty if other machines cannot reach it
 	Address                        string        // of its peer port: the one in use, or else the advertised one
 	Level                          finding.Level // of the worst finding about it
@@ -113,6 +113,9 @@ func newMemberView(r *cluster.Report, m cluster.MemberReport) memberView {
 	}
 	if m.ContactMs > 0 {
 		v.Contact = secondsText(float64(m.ContactMs) / 1e3)
+	}
+	if m.RoundTripMicro > 0 {
+		v.RoundTrip = secondsText(float64(m.RoundTripMicro) / 1e6)
 	}
 	if m.SyncMicro > 0 {
 		v.Disk = secondsText(float64(m.SyncMicro) / 1e6)

@@ -300,7 +300,7 @@ func (p *Peer) heldAbove() (index uint64, ok bool) {
 func (p *Peer) Progress(id uint64) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := Progress{ID: id, Match: p.match, SinceAnswer: -1, Appends: p.appendStats}
+	out := Progress{ID: id, Match: p.match, SinceAnswer: -1, Appends: p.appendStats, RoundTrip: p.roundTrips.median()}
 	if !p.newestAnswer.IsZero() {
 		out.SinceAnswer = time.Since(p.newestAnswer)
 		out.AnsweringSince = p.answersSince
@@ -340,6 +340,8 @@ type Progress struct {
 	Stuck    time.Duration
 	Transfer Transfer
 	Appends  AppendStats // calls since the Node was opened
+
+	RoundTrip time.Duration // the median of the newest heartbeats; 0 if none was answered
 }
 
 // AppendStats counts the calls with entries to a member, and has the durations in milliseconds of
