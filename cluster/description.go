@@ -373,7 +373,7 @@ func (c *peerClient) describeSelf(ctx context.Context, request string) *Descript
 	d := c.self.Description()
 	switch request {
 	case healthRequest:
-		d.Health = c.self.health()
+		d.Health = c.health()
 	case unreachedRequest:
 		d.Unreached = c.unreachedBoards(ctx)
 	}
@@ -381,13 +381,22 @@ func (c *peerClient) describeSelf(ctx context.Context, request string) *Descript
 }
 
 // health returns nil if this member does not know its health.
-func (l *localMember) health() *Health {
-	if l.cfg.Health == nil {
+func (c *peerClient) health() *Health {
+	if c.self.cfg.Health == nil {
 		return nil
 	}
-	h := l.cfg.Health()
-	if n := l.node.Load(); n != nil && h != nil && n.Membership().Witness() != nil {
-		h.MissesWitness = l.witnesses.ofMember(n) == nil
+	h, n := c.self.cfg.Health(), c.self.node.Load()
+	if h == nil || n == nil {
+		return h
+	}
+
+	h.MissesWitness = n.Membership().Witness() != nil && c.witnesses.ofMember(n) == nil
+	h.Setbacks = n.Setbacks()
+	h.Links = make(map[string]peer.LinkQuality)
+	for _, m := range n.Membership().Members {
+		if q := c.port.LinkQuality(m.ID); q != (peer.LinkQuality{}) {
+			h.Links[hex(m.ID)] = q
+		}
 	}
 	return h
 }

@@ -170,7 +170,6 @@ func New(cfg Config) *Local {
 		id: cfg.Identity, name: cfg.Name,
 	}
 	witnesses := &witnessLinks{self: self, byID: make(map[uint64]*witnessLink), failures: make(map[string]string)}
-	self.witnesses = witnesses
 	peers := &peerClient{self: self, witnesses: witnesses, portReady: make(chan struct{}), membersChanged: make(chan struct{}, 1)}
 	gossip := &gossipView{self: self}
 	siteCheck := &SiteCheck{self: self, peers: peers, gossip: gossip}
@@ -340,7 +339,7 @@ func (l *Local) Receive(ctx context.Context, member uint64, method string, req p
 func (l *Local) Report(ctx context.Context) *Report {
 	r := l.status.gatherFacts(ctx)
 	l.status.compareDamagedLogs(ctx, r)
-	return report.Finish(r, l.self.health)
+	return report.Finish(r, l.peers.health)
 }
 
 // DescribeOthers returns the descriptions of the other boards that answer, by their IDs. It needs SetNode.

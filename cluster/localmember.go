@@ -58,7 +58,6 @@ type localMember struct {
 	note          atomic.Pointer[site.Note] // as last read or written
 	strangerCalls atomic.Uint64             // counts the calls of processes outside the cluster
 
-	witnesses  *witnessLinks
 	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog
 
 	identityMu point.Mutex // held while the identity is changed and written; locked before mu

@@ -46,7 +46,7 @@ func (l *Local) TestWrite(ctx context.Context) *Report {
 		r := l.status.gatherFacts(ctx)
 		if err != nil {
 			r.TestWrite = report.WriteMissing
-			return report.Finish(r, l.self.health)
+			return report.Finish(r, l.peers.health)
 		}
 		report.NoteTestWrite(r, target, firstIndex, ofWitness)
 		if ms := n.Membership(); len(ms.Boards()) > 2 {
@@ -57,7 +57,7 @@ func (l *Local) TestWrite(ctx context.Context) *Report {
 			report.NoteUnreached(r, unreached)
 		}
 		if !slices.ContainsFunc(r.Members, report.LacksTestWrite) || !wait.Sleep(limited.Done(), testWritePause) {
-			return report.Finish(r, l.self.health)
+			return report.Finish(r, l.peers.health)
 		}
 	}
 }

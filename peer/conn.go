@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+
+	"limpet/internal/platform"
 )
 
 // conn is a connection with another member that counts its bytes. set.mu guards the fields, except for the
@@ -26,6 +28,8 @@ type conn struct {
 	raw    net.Conn // without TLS; never changes
 	readAt moment   // when bytes were last read
 	dueAt  moment   // when an answer to the bytes written since then is due; see silence.go
+
+	sampled platform.Packets // at the last sample
 }
 
 // startTLS replaces the connection by one with TLS, and does the handshake.

@@ -11,6 +11,9 @@ import (
 
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/proto"
+
+	"limpet/internal/events"
+	"limpet/internal/platform"
 )
 
 // RoundTripBounds has the upper bounds of the buckets for round trips, in seconds: 0.1 ms to 3.3 s, as in
@@ -51,6 +54,10 @@ type memberCounters struct {
 	dialedAt   moment                 // when the newest connection was made
 	newestPath atomic.Pointer[string] // of that connection
 	isChecked  atomic.Bool            // checkSilence runs
+
+	// These are for LinkQuality.
+	packets events.Recent[platform.Packets]
+	pauses  events.Recent[time.Duration]
 
 	// connSet.mu guards the fields below.
 	conns       int       // open connections

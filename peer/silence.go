@@ -37,6 +37,7 @@ const (
 func (p *Port) WatchConnections(ctx context.Context, ping string, onSilent func(id uint64)) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	wg.Go(func() { p.open.samplePackets(ctx) }) // Owner: this call; ends with ctx.
 
 	for wait.For(ctx.Done(), p.open.answerDue) && wait.Tick(ctx.Done(), silenceCheck) {
 		for id, since := range p.open.awaitedMembers() {
@@ -49,33 +50,38 @@ func (p *Port) WatchConnections(ctx context.Context, ping string, onSilent func(
 				// Owner: this call; ends with the deadlines of its pings, or with ctx.
 				wg.Go(func() {
 					defer member.isChecked.Store(false)
-					p.checkSilence(ctx, id, ping, onSilent)
+					p.checkSilence(ctx, id, since, ping, onSilent)
 				})
 			}
 		}
 	}
 }
 
-// checkSilence takes the first two steps.
-func (p *Port) checkSilence(ctx context.Context, id uint64, ping string, onSilent func(id uint64)) {
+// checkSilence takes the first two steps for a member that has owed an answer since then. It records a pause of the
+// link if TCP has had to resend. The kernel of a member that is only busy acknowledges all packets.
+func (p *Port) checkSilence(ctx context.Context, id uint64, since time.Duration, ping string, onSilent func(uint64)) {
 	member := p.open.countersOf(id)
 	began := p.open.now()
-	isHeard := func() bool { return member.heardAt.get() >= began }
-	send := func(timeout time.Duration) {
+	resentBefore := p.open.resentPackets(member)
+	isHeardWithin := func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		_ = p.Invoke(ctx, id, ping, new(emptypb.Empty), new(emptypb.Empty)) // an answer on any connection counts
+		return member.heardAt.get() >= began
 	}
 
-	send(pingTimeout + 2*member.typicalRoundTrip())
-	if isHeard() || ctx.Err() != nil {
-		return
+	isHeard := isHeardWithin(pingTimeout + 2*member.typicalRoundTrip())
+	hasResent := p.open.resentPackets(member) > resentBefore
+	if !isHeard && ctx.Err() == nil {
+		member.silentAt.set(began)
+		p.clients.retire(id)
+		onSilent(id)
+		isHeard = isHeardWithin(greetingTimeout)
 	}
 
-	member.silentAt.set(began)
-	p.clients.retire(id)
-	onSilent(id)
-	send(greetingTimeout)
+	if isHeard && hasResent {
+		member.pauses.Add(p.open.now() - since)
+	}
 }
 
 // awaitedMembers returns the members that owe an answer, and for each one since when it is due or the member was heard.

@@ -1,12 +1,19 @@
 package raftfsm
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
 
 // abandon notes that the call of pr has ended. From now on, pr gets into no entry. abandon does not block for
 // long, and calls no Waiter: the caller may hold a lock that Waiters need.
 func (p *proposer) abandon(pr *proposal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if time.Since(pr.created) >= pr.hold+lateWrite {
+		p.lateWrites.Add(struct{}{})
+	}
+
 	pr.abandoned, p.mustSearch = true, true
 	p.checkInLocked(0) // one check serves all calls of a closed connection
 }

@@ -241,6 +241,6 @@ func (e *elector) leadWithFastDisk() {
 			continue // no other disk is much faster
 		}
 		n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk", "write", ours, "to", string(to), "write-there", theirs)
-		e.handOverFor("had a slow disk", to)
+		e.handOverFor("its disk was slow", to)
 	}
 }

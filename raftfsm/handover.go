@@ -64,6 +64,8 @@ func (e *elector) handOverFor(cause string, to raft.ServerID) bool {
 		n.log.Warn("leadership could not be handed over", "error", err)
 		return false
 	}
+
+	n.setbacks.lostLeadership.Add(cause)
 	return true
 }
 
@@ -131,6 +133,7 @@ func (e *elector) await(ctx context.Context, isDone func() (bool, error)) error 
 func (e *elector) giveWay(term uint64, to raft.ServerID, why string) {
 	n := e.node
 	e.resign(term)
+	n.setbacks.lostLeadership.Add("it had made no progress")
 	n.log.Warn(why+"; handing leadership over", "to", string(to))
 	if err := n.transport.AskToCampaign(to); err != nil {
 		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)

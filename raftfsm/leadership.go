@@ -17,6 +17,7 @@ const changeTimeout = 10 * time.Second
 // lead. A new leader first commits an empty entry of its own term. Once that is applied, everything
 // that was committed before is applied, too.
 func (n *Node) followOwnLeadership(notices <-chan bool) {
+	var term uint64 // of the newest notice that this member leads
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -29,12 +30,13 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 					n.elector.skipElection() // it has lost its quorum, or has made no progress
 				}
 				n.role.leading.Store(false)
+				n.noteEndOfLeadership(term)
 				if n.cfg.OnLeader != nil {
 					n.cfg.OnLeader(false)
 				}
 				continue
 			}
-			term := n.raft.CurrentTerm()
+			term = n.raft.CurrentTerm()
 			if err := n.applyFirstEntry(term); err != nil {
 				n.log.Warn("leadership was lost before it could be used", "error", err)
 				n.elector.skipElection()
@@ -90,6 +92,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 func (n *Node) noteLeader(id uint64, isNew bool) {
 	if isNew {
 		n.role.newestLeader.Store(&seenLeader{id, time.Now()})
+		n.setbacks.newLeaders.Add(id)
 		if n.cfg.OnNewLeader != nil {
 			n.cfg.OnNewLeader(id)
 		}

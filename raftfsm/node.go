@@ -59,6 +59,7 @@ type Node struct {
 	role       *role
 	disk       *diskSpeed
 	holder     *holder
+	setbacks   setbacks
 
 	ready     chan struct{}   // closed when this member has first caught up with a leader
 	setReady  func()          // closes ready

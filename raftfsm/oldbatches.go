@@ -44,6 +44,9 @@ func (p *proposer) check() {
 	p.wg.Add(1)
 	defer p.wg.Done()
 	p.mu.Unlock()
+	if len(late)+len(unsent) > 0 {
+		p.lateWrites.Add(struct{}{})
+	}
 	for _, pr := range late {
 		pr.fail(ErrTimeout)
 	}

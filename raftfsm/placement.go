@@ -64,7 +64,7 @@ func (e *elector) leadWithGoodLink() {
 
 		n.log.Warn("another member reaches a quorum much faster than this one; handing leadership to it",
 			"round-trip", ours, "to", string(best), "round-trip-there", faster[best])
-		if e.handOverFor("had a slow network link", best) {
+		if e.handOverFor("its network link was slow", best) {
 			e.movedAt.Store(new(time.Now()))
 		}
 	}

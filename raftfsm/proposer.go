@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/events"
 	"limpet/raftfsm/internal/entry"
 	"limpet/txn"
 )
@@ -120,6 +121,8 @@ type proposer struct {
 	maxSize      int
 	timeout      time.Duration // after this time a proposal is answered with an error
 	isPaused     atomic.Bool   // raft gets no entries, since leadership is being handed over
+
+	lateWrites events.Recent[struct{}] // see Setbacks.HasLateWrites
 
 	// mu guards the fields below.
 	mu          sync.Mutex

@@ -146,6 +146,12 @@ var (
 	VersionsDiffer = declare("versions-differ", Members, Note).
 			Advise("Upgrade the older members, one at a time. Before each upgrade, run:").
 			Run("limpet member can-stop --ignore-k3s")
+	PoorLink = declare("poor-link", Members, Note).
+			Advise("Use a cable if you can. On Wi-Fi, improve the signal, and turn off power saving and scans; " +
+			"see limpet help clustering/wi-fi-and-vpns.")
+	FrequentElections = declare("frequent-elections", Members, Warning).follows(PoorLink, SlowDisk, DiskStalled).
+				Advise("Check the network, the CPU load and the disk of these members. The events have the times:").
+				Run("limpet status")
 	MoreVoters = declare("more-voters", Members, Note).
 			Advise("If nodes of another site have joined, remove them, and give each site its own --cluster-name. " +
 			"If the cluster has grown, raise --bootstrap-expect.")

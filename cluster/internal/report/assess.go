@@ -65,6 +65,8 @@ func (r *Report) assess() {
 	if len(r.Members) == 0 {
 		r.assessDamage(r.Name, r.Damage)
 	}
+	r.assessLinks()
+	r.assessElections()
 	r.assessKeyMemory()
 	r.assessK3s()
 	r.assessBackup()

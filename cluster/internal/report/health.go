@@ -6,6 +6,8 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
+	"limpet/peer"
+	"limpet/raftfsm"
 )
 
 // Health has the facts about one board that only a report needs. A zero means that the fact is not known.
@@ -32,6 +34,10 @@ type Health struct {
 
 	MemoryBytes          int64 `json:"memory_bytes,omitempty"` // of the machine
 	AvailableMemoryBytes int64 `json:"available_memory_bytes,omitempty"`
+
+	// Links describes the network from this board to each other member, by its ID.
+	Links    map[string]peer.LinkQuality `json:"links,omitempty"`
+	Setbacks raftfsm.Setbacks            `json:"setbacks,omitzero"`
 
 	// MissesWitness: the cluster has a witness, which does not answer this board.
 	MissesWitness bool `json:"misses_witness,omitempty"`

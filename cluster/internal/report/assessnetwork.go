@@ -1,0 +1,122 @@
+package report
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"limpet/internal/finding"
+	"limpet/internal/plural"
+	"limpet/peer"
+	"limpet/raftfsm"
+)
+
+// This file has the rules about the network between the members, and about elections. Their facts cover five minutes.
+
+const (
+	// A link is poor if it has lost lossyPercent of its packets, in manyLossySamples or more, or has had manyPauses. So
+	// a single outage, such as a reboot, does not count.
+	lossyPercent     = 1
+	manyLossySamples = 4
+	manyPauses       = 3
+	// manyLostLeaderships is a warning. manyNewLeaders is a note, and is more than a rolling upgrade of three members has.
+	manyLostLeaderships = 3
+	manyNewLeaders      = 5
+)
+
+// linkTo returns what m knows of its link to another member.
+func (m *MemberReport) linkTo(other *MemberReport) peer.LinkQuality {
+	if m.Health == nil {
+		return peer.LinkQuality{}
+	}
+	return m.Health.Links[other.ID]
+}
+
+func (m *MemberReport) setbacks() raftfsm.Setbacks {
+	if m.Health == nil {
+		return raftfsm.Setbacks{}
+	}
+	return m.Health.Setbacks
+}
+
+// linkFaults returns what is wrong with a link, by the facts from both ends; empty if it is good.
+func linkFaults(there, back peer.LinkQuality) string {
+	var faults []string
+	percent := 100 * float64(there.LostPackets+back.LostPackets) / float64(max(there.Packets+back.Packets, 1))
+	if percent >= lossyPercent && max(there.LossySamples, back.LossySamples) >= manyLossySamples {
+		faults = append(faults, fmt.Sprintf("has lost %.0f %% of its packets", percent))
+	}
+
+	if pauses := max(there.Pauses, back.Pauses); pauses >= manyPauses {
+		longest := time.Duration(max(there.LongestPauseMs, back.LongestPauseMs)) * time.Millisecond
+		faults = append(faults, fmt.Sprintf("has paused %d times, for up to %.1f s", pauses, longest.Seconds()))
+	}
+	return strings.Join(faults, ", and ")
+}
+
+// assessLinks names the poor links. That is a warning if a member at one of them has lost its leadership or a write.
+func (r *Report) assessLinks() {
+	var sentences []string
+	var costsElections, costsWrites bool
+	for i := range r.Members {
+		for j := range i {
+			a, b := &r.Members[j], &r.Members[i]
+			faults := linkFaults(a.linkTo(b), b.linkTo(a))
+			if faults == "" {
+				continue
+			}
+
+			sentences = append(sentences, fmt.Sprintf("The link between %s and %s %s.", a.label(), b.label(), faults))
+			for _, s := range []raftfsm.Setbacks{a.setbacks(), b.setbacks()} {
+				costsElections = costsElections || slices.Contains(s.LostLeadership, raftfsm.LostQuorum)
+				costsWrites = costsWrites || s.HasLateWrites
+			}
+		}
+	}
+	if len(sentences) == 0 {
+		return
+	}
+
+	kind := finding.PoorLink
+	if costsElections {
+		kind = kind.At(finding.Warning)
+		sentences = append(sentences, "A leader has lost its quorum.")
+	}
+	if costsWrites {
+		kind = kind.At(finding.Warning)
+		sentences = append(sentences, "Writes have timed out.")
+	}
+	r.add(kind.New("The network was poor in the last five minutes. " + strings.Join(sentences, " ")))
+}
+
+// assessElections reports frequent changes of the leader. A former leader knows the cause, unless it has restarted.
+func (r *Report) assessElections() {
+	var sentences []string
+	lost, newLeaders := 0, 0
+	for i := range r.Members {
+		m := &r.Members[i]
+		causes := m.setbacks().LostLeadership
+		lost += len(causes)
+		newLeaders = max(newLeaders, m.setbacks().NewLeaders)
+
+		counts := make(map[string]int)
+		for _, cause := range causes {
+			counts[cause]++
+		}
+		for _, cause := range slices.Sorted(maps.Keys(counts)) {
+			const text = "%s has stepped down %s, because %s."
+			sentences = append(sentences, fmt.Sprintf(text, m.label(), plural.Count(counts[cause], "time"), cause))
+		}
+	}
+
+	text := fmt.Sprintf("The cluster has had %d elections in the last five minutes.", max(newLeaders, lost))
+	switch {
+	case lost >= manyLostLeaderships:
+		r.add(finding.FrequentElections.New(text + " " + strings.Join(sentences, " ")))
+	case newLeaders >= manyNewLeaders:
+		kind := finding.FrequentElections.At(finding.Note).Advise("If that was not intended, read the events:")
+		r.add(kind.New(text + " Most leaders were stopped, have crashed, or were asked to hand over."))
+	}
+}
