@@ -51,8 +51,8 @@ func (l *lostEntries) screen(rpc *raft.RPC) bool {
 		return true
 	case *raft.RequestPreVoteRequest:
 		term := l.node.logs.Term()
-		hasLost := !raftlog.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}.Before(*lost)
-		granted := hasLost && req.Term >= term && l.hasNoLeader()
+		isCandidateComplete := !raftlog.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}.Before(*lost)
+		granted := isCandidateComplete && req.Term >= term && l.hasNoLeader()
 		rpc.Respond(&raft.RequestPreVoteResponse{Term: max(term, req.Term), Granted: granted}, nil)
 		return true
 	case *raft.RequestVoteRequest:

@@ -137,7 +137,7 @@ func (f *witnessFeed) boards() boardProgress {
 
 func (f *witnessFeed) run() {
 	for !f.hasEnded() {
-		switch sent, err := f.step(); {
+		switch sent, err := f.sendNext(); {
 		case err != nil:
 			f.inStep = false
 			f.wait(nil)
@@ -164,8 +164,8 @@ func (f *witnessFeed) sendHeartbeats() {
 	}
 }
 
-// step sends the next request, if there is one.
-func (f *witnessFeed) step() (sent bool, err error) {
+// sendNext sends the next request, if there is one.
+func (f *witnessFeed) sendNext() (sent bool, err error) {
 	c, err := f.node.witness.link(f.id)
 	if err != nil {
 		f.node.transport.NoteCall(f.id, time.Time{}, false, err)
@@ -174,27 +174,25 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	if !f.inStep {
 		return true, f.compareLogs(c)
 	}
+
 	// The commit index is read first. So if the boards have less, the witness has helped to commit.
 	commit, match := max(f.node.Committed(), f.log.snaps.Index.Load()), f.match.Load()
 	last, boards := f.node.raft.LastIndex(), f.boards()
+
 	f.peer.SetMatch(f.term, max(match, commit))
-	needed := f.haveStalled(boards, last) || !boards.answer || boards.stored < commit
+	haveChanged := f.noteBoards(boards, last)
+
+	needed := time.Since(f.boardsMoved) > 2*f.tick || !boards.answer || boards.stored < commit
 	base := min(commit, boards.stored)
 	if commit > match || !boards.enough {
 		base = commit // it was committed without the witness, or no other board could need it
 	}
-	wereAway := f.boardsAway.Swap(!boards.answer)
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
 	case boards.enough && !boards.answer && time.Since(f.probed) > witnessProbePause:
-		// The boards may be away because this member's line drops large packets. Then it must lose the witness, too.
-		err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)})
-		if err == nil {
-			f.probed = time.Now()
-		}
-		return true, err
-	case wereAway != f.boardsAway.Load():
+		return true, f.probe()
+	case haveChanged:
 		return true, f.call(link.Request{Op: link.Heartbeat})
 	case base > f.base && base >= f.log.snaps.Index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
@@ -204,12 +202,22 @@ func (f *witnessFeed) step() (sent bool, err error) {
 	return false, nil
 }
 
-// haveStalled reports whether the boards lack entries, and have stored none for two ticks.
-func (f *witnessFeed) haveStalled(boards boardProgress, last uint64) bool {
+// noteBoards records how far the boards have come. It reports whether they have gone away, or have returned.
+func (f *witnessFeed) noteBoards(boards boardProgress, last uint64) (haveChanged bool) {
 	if boards.stored >= last || boards.stored > f.boardsStored {
 		f.boardsStored, f.boardsMoved = boards.stored, time.Now()
 	}
-	return time.Since(f.boardsMoved) > 2*f.tick
+	return f.boardsAway.Swap(!boards.answer) == boards.answer
+}
+
+// probe sends a large packet. The boards may be away because this member's line drops these. Then it must lose the
+// witness, too.
+func (f *witnessFeed) probe() error {
+	if err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)}); err != nil {
+		return err
+	}
+	f.probed = time.Now()
+	return nil
 }
 
 func basePause(c *link.Client) time.Duration {
