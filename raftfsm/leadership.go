@@ -92,7 +92,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 func (n *Node) noteLeader(id uint64, isNew bool) {
 	if isNew {
 		n.role.newestLeader.Store(&seenLeader{id, time.Now()})
-		n.setbacks.newLeaders.Add(id)
+		n.setbacks.newLeaders.Add(n.raft.CurrentTerm())
 		if n.cfg.OnNewLeader != nil {
 			n.cfg.OnNewLeader(id)
 		}

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"slices"
 	"time"
 
 	"limpet/internal/events"
@@ -23,14 +24,14 @@ const lateWrite = 2 * time.Second
 
 // setbacks collects the Setbacks.
 type setbacks struct {
-	newLeaders     events.Recent[uint64]
+	newLeaders     events.Recent[uint64] // their terms; one that is found again is there twice
 	lostLeadership events.Recent[string]
 }
 
 // Setbacks returns the current ones.
 func (n *Node) Setbacks() Setbacks {
 	return Setbacks{
-		NewLeaders:     len(n.setbacks.newLeaders.All()),
+		NewLeaders:     len(slices.Compact(n.setbacks.newLeaders.All())),
 		LostLeadership: n.setbacks.lostLeadership.All(),
 		HasLateWrites:  len(n.proposer.lateWrites.All()) > 0,
 	}

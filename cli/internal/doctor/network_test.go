@@ -97,3 +97,15 @@ func TestPlannedElectionsAreANote(t *testing.T) {
 		await(t, members[0], healthy, "note [frequent-elections]")
 	})
 }
+
+// TestOutagesOfAFollowerAreNoElections has a member that loses the same leader again and again.
+func TestOutagesOfAFollowerAreNoElections(t *testing.T) {
+	onThreeMembers(t, func(t *testing.T, network *sim.Network, members []*membertest.Member) {
+		_, follower := leaderAndFollower(members)
+		for range 6 {
+			network.Outage(follower.Host, 4*time.Second)
+			time.Sleep(10 * time.Second)
+		}
+		await(t, follower, "[poor-link]", "![frequent-elections]")
+	})
+}
