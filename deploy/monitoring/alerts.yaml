@@ -105,8 +105,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has seen {{ $value | humanize }} leaders in an hour'
           description: >-
-            Usually a disk or the Wi-Fi stalls for longer than --election-timeout. Check LimpetDiskSlow and the
-            round-trip times; then raise that flag on all members.
+            Usually a disk or the Wi-Fi stalls for longer than --election-timeout. Run limpet doctor, which names
+            the cause. If you cannot fix that, raise the flag on all members.
 
       - alert: LimpetRestartsOften
         expr: changes(process_start_time_seconds{job=~"limpet.*"}[1h]) > 2
