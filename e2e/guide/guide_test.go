@@ -71,6 +71,7 @@ var testedElsewhere = map[string]string{
 	"many-sites.md": "TestManySites in e2e/install",
 	"revert.md":     "TestOnlyBoard in e2e/install",
 	"snapshots.md":  "TestSnapshots in e2e/install",
+	"reference.md":  "TestK3s, and TestSnapshots in e2e/install",
 	"install.md":    "TestGuides and TestPackage in e2e/install",
 	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in e2e/install",
 
@@ -255,7 +256,7 @@ func TestFlagsAreInTheReference(t *testing.T) {
 }
 
 func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
-func TestK3s(t *testing.T)              { runGuide(t, "reference.md") }
+func TestK3s(t *testing.T)              { runGuide(t, "reference.md", "Configure k3s by hand") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "backup.md") }
 func TestTried(t *testing.T)            { runGuide(t, "tried.md") }

@@ -43,7 +43,8 @@ func TestSnapshots(t *testing.T) {
 	t.Parallel()
 	r := newReader(t, 3, 0)
 	r.installThree()
-	r.follow("snapshots.md", "Take a snapshot yourself", "Restore several boards", "Restore on three boards at once")
+	r.follow("snapshots.md", "Take a snapshot yourself", "Restore several boards")
+	r.follow("reference.md", "Restore on three boards at once")
 }
 
 // TestBoardDiedBesideWitness replaces one of two boards that share a folder for their backup, and restores both.
