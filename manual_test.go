@@ -168,7 +168,6 @@ func TestSearchFindsThePage(t *testing.T) {
 	}
 }
 
-// TestContentsHaveEachPage leaves out the pages that only lead to others.
 func TestContentsHaveEachPage(t *testing.T) {
 	manual.Files = os.DirFS(".")
 	contents := readText(t, "docs/README.md")

@@ -23,22 +23,17 @@ var Files fs.FS = embed.FS{}
 //go:embed moved.txt
 var moved string
 
-// maxSignpostLines is the length of a page that only leads to other pages, because a release names its file.
-const maxSignpostLines = 3
-
 // Topic is a page of the manual.
 type Topic struct{ Name, Title string }
 
-// Topics returns the pages, sorted by name. It leaves out pages that only lead to others.
+// Topics returns the pages, sorted by name.
 func Topics() []Topic {
 	var topics []Topic
 	files, _ := fs.Glob(Files, "docs/*.md") // the pattern is valid
 	for _, file := range files {
 		name := PageOf(file)
-		if source := sourceOf(name); strings.Count(source, "\n") > maxSignpostLines {
-			title, _, _ := strings.Cut(source, "\n")
-			topics = append(topics, Topic{name, strings.TrimPrefix(title, "# ")})
-		}
+		title, _, _ := strings.Cut(sourceOf(name), "\n")
+		topics = append(topics, Topic{name, strings.TrimPrefix(title, "# ")})
 	}
 	return topics
 }

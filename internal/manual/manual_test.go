@@ -110,9 +110,9 @@ func TestText(t *testing.T) {
 	}
 }
 
-func TestTopicsLeaveOutSignposts(t *testing.T) {
+func TestTopics(t *testing.T) {
 	usePages(t)
-	if got, want := Topics(), []Topic{{"slow", "It is slow"}}; !slices.Equal(got, want) {
+	if got, want := Topics(), []Topic{{"slow", "It is slow"}, {"wear", "Wear"}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }
