@@ -71,6 +71,7 @@ var testedElsewhere = map[string]string{
 	"many-sites.md": "TestManySites in e2e/install",
 	"revert.md":     "TestOnlyBoard in e2e/install",
 	"snapshots.md":  "TestSnapshots in e2e/install",
+	"places.md":     "TestBucketOfTheManual in e2e/install",
 	"reference.md":  "TestK3s, and TestSnapshots in e2e/install",
 	"install.md":    "TestGuides and TestPackage in e2e/install",
 	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in e2e/install",

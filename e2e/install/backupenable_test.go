@@ -144,6 +144,27 @@ func (m *Machine) changeBucketSecret(address, secret string) {
 	m.waitOutput("curl -s "+address, "Error")
 }
 
+// TestBucketOfTheManual types the example of docs/places.md, from an empty bucket to a verified backup.
+func TestBucketOfTheManual(t *testing.T) {
+	t.Parallel()
+	const address = "127.0.0.1:9000"
+	m := newBoardsForBackup(t, 1, bucketBind(t))[0]
+	m.startBucket(address)
+	m.AsUser(new(Mirror), "sh install.sh").MustSucceed()
+
+	follow := func(command string, dialog ...string) string {
+		t.Helper()
+		line, output, _ := strings.Cut(blockWith(t, "places.md", command).Text, "\n# ")
+		line = strings.Replace(line, "https://s3.example.org", "http://"+address, 1)
+		said := m.answerOnTerminal(line, dialog...).MustSucceed()
+		t.Log(said)
+		checkSays(t, said, strings.TrimSpace(output))
+		return said
+	}
+	said := follow("backup enable", "key ID", "board\n", "secret key", "hidden-secret\n", "Press Enter", "\n")
+	follow("backup verify", "Paste", recoveryKeyPattern.FindString(said)+"\n")
+}
+
 func TestBackupEnableWithBucket(t *testing.T) {
 	t.Parallel()
 	const withKeys = "sudo --preserve-env=AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY"
