@@ -3,31 +3,9 @@ package events
 import (
 	"fmt"
 	"time"
+
+	"golang.org/x/time/rate"
 )
-
-// Budget allows something Burst times at once, and then once in each period of Every.
-type Budget struct {
-	Burst int
-	Every time.Duration
-
-	fullAt time.Time // when all of Burst is available again
-}
-
-// Wait returns how long it takes until the next time is allowed; 0 if it is allowed now.
-func (b *Budget) Wait() time.Duration {
-	if b.fullAt.IsZero() {
-		return 0
-	}
-	return max(time.Until(b.fullAt)-time.Duration(b.Burst-1)*b.Every, 0)
-}
-
-// Spend counts one time.
-func (b *Budget) Spend() {
-	if now := time.Now(); b.fullAt.Before(now) {
-		b.fullAt = now
-	}
-	b.fullAt = b.fullAt.Add(b.Every)
-}
 
 // Damper decides which changes of one state are reported, so that a state that flaps does not flood the log. It
 // allows ten reports at once, and then one in ten minutes. The last state is always reported in the end.
@@ -37,12 +15,12 @@ type Damper struct {
 	seen    string // by the last call of Observe
 	since   time.Time
 	changes int // of state, since the last report
-	reports Budget
+	reports *rate.Limiter
 }
 
 // NewDamper returns a Damper that begins with state, and ignores states that last less than settle.
 func NewDamper(state string, settle time.Duration) *Damper {
-	return &Damper{state: state, seen: state, settle: settle, reports: Budget{Burst: 10, Every: 10 * time.Minute}}
+	return &Damper{state: state, seen: state, settle: settle, reports: rate.NewLimiter(rate.Every(10*time.Minute), 10)}
 }
 
 // Observe notes the current state, and returns whether it is to be reported now. suffix is for the end of that
@@ -55,10 +33,9 @@ func (d *Damper) Observe(state string) (suffix string, report bool) {
 		d.state = state
 		d.changes++
 	}
-	if d.changes == 0 || state != d.state || d.reports.Wait() > 0 {
+	if d.changes == 0 || state != d.state || !d.reports.Allow() {
 		return "", false
 	}
-	d.reports.Spend()
 	if d.changes > 1 {
 		suffix = fmt.Sprintf(" (%d changes since the last report)", d.changes)
 	}

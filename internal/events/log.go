@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"limpet/internal/damage"
 	"limpet/internal/wait"
 )
@@ -29,7 +31,7 @@ type Log struct {
 	content logFile
 	unsaved bool
 	timer   *time.Timer // starts the next write; nil if none is planned
-	writes  Budget
+	writes  *rate.Limiter
 	closed  bool
 }
 
@@ -42,7 +44,7 @@ type logFile struct {
 // Open reads the events from a file. If it is missing or damaged, the log begins empty.
 func Open(path string) *Log {
 	l := &Log{path: path, opened: time.Now(), added: make(chan struct{}, 1)}
-	l.writes = Budget{Burst: 10, Every: 10 * time.Minute}
+	l.writes = rate.NewLimiter(rate.Every(10*time.Minute), 10)
 	if damage.ReadSealed(path, &l.content) != nil {
 		l.content = logFile{}
 	}
@@ -105,7 +107,7 @@ func (l *Log) change(mutate func(*logFile)) {
 	mutate(&l.content)
 	l.unsaved = true
 	if l.timer == nil && !l.closed {
-		l.timer = time.AfterFunc(max(saveDelay, l.writes.Wait()), func() { l.saving.Run(l.save) })
+		l.timer = time.AfterFunc(max(saveDelay, l.writes.Reserve().Delay()), func() { l.saving.Run(l.save) })
 	}
 }
 
@@ -114,7 +116,6 @@ func (l *Log) save() {
 	l.mu.Lock()
 	content, unsaved := l.content, l.unsaved // Add never changes an element
 	l.timer, l.unsaved = nil, false
-	l.writes.Spend()
 	l.mu.Unlock()
 	if unsaved && damage.WriteSealed(l.path, content) != nil {
 		l.mu.Lock()

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // maxMessages bounds the number of messages whose repetitions are counted.
@@ -13,7 +15,7 @@ const maxMessages = 256
 // LimitRepeats returns a logger that keeps a lasting trouble from filling the log. It passes on each warning or error
 // with the attribute "error" ten times, and then twice an hour. The other repetitions become debug lines.
 func LimitRepeats(log *slog.Logger) *slog.Logger {
-	return slog.New(repeatLimiter{log.Handler(), &repeats{byMessage: make(map[string]*Budget)}})
+	return slog.New(repeatLimiter{log.Handler(), &repeats{byMessage: make(map[string]*rate.Limiter)}})
 }
 
 type repeatLimiter struct {
@@ -23,26 +25,22 @@ type repeatLimiter struct {
 
 type repeats struct {
 	mu        sync.Mutex // guards byMessage
-	byMessage map[string]*Budget
+	byMessage map[string]*rate.Limiter
 }
 
 // allow counts a message, and reports whether it may be logged.
 func (r *repeats) allow(message string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	budget := r.byMessage[message]
-	if budget == nil {
+	limiter := r.byMessage[message]
+	if limiter == nil {
 		if len(r.byMessage) >= maxMessages {
 			clear(r.byMessage)
 		}
-		budget = &Budget{Burst: 10, Every: 30 * time.Minute}
-		r.byMessage[message] = budget
+		limiter = rate.NewLimiter(rate.Every(30*time.Minute), 10)
+		r.byMessage[message] = limiter
 	}
-	if budget.Wait() > 0 {
-		return false
-	}
-	budget.Spend()
-	return true
+	return limiter.Allow()
 }
 
 // Handle implements slog.Handler.

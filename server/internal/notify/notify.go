@@ -24,6 +24,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"limpet/internal/events"
 	"limpet/internal/finding"
 )
@@ -116,12 +118,12 @@ type Notifier struct {
 	dueSince   time.Time // zero if the member is not due
 	retryAt    time.Time
 	retryPause time.Duration
-	posts      events.Budget
+	posts      *rate.Limiter
 }
 
 // New returns a notifier that goes on where the last process with the same webhook has stopped.
 func New(cfg Config) *Notifier {
-	n := &Notifier{cfg: cfg, problems: problems{}, posts: events.Budget{Burst: 10, Every: 30 * time.Minute}}
+	n := &Notifier{cfg: cfg, problems: problems{}, posts: rate.NewLimiter(rate.Every(30*time.Minute), 10)}
 	if cfg.Webhook != nil {
 		err := json.Unmarshal(cfg.Events.Posted(), &n.stored)
 		if fingerprint := cfg.Webhook.fingerprint(); err != nil || n.Told.Webhook != fingerprint {
@@ -234,13 +236,13 @@ func (n *Notifier) postNews(ctx context.Context, look Look, isTurn bool) {
 	}
 }
 
-func (n *Notifier) mayPost() bool { return n.posts.Wait() == 0 && !time.Now().Before(n.retryAt) }
+func (n *Notifier) mayPost() bool { return n.posts.Tokens() >= 1 && !time.Now().Before(n.retryAt) }
 
 // post reports whether the webhook has taken the text.
 func (n *Notifier) post(ctx context.Context, text string, isUrgent bool) bool {
 	err := n.cfg.Webhook.post(ctx, text, isUrgent)
 	if n.cfg.Webhook.unreached.Load() == nil {
-		n.posts.Spend()
+		n.posts.Reserve() // a webhook that was not reached uses no token
 	}
 	n.failure.Store(&err)
 	if err != nil {
