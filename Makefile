@@ -28,13 +28,11 @@ MAIN    := .
 CACHE   := $(CURDIR)/.cache
 
 FUZZTIME ?= 30s
-NEWEST_GO ?= go1.27.3
 
 export CGO_ENABLED ?= 0
 
-.PHONY: run build build-witness release release-check release-smoke test test-race test-tools check check-darwin size e2e e2e-side e2e-conformance e2e-kube e2e-node e2e-failover e2e-helm e2e-k3sconfig e2e-browser screenshots e2e-monitoring e2e-s3 e2e-memory e2e-install e2e-long sim sim-broken sweep damage damage-broken chaos chaos-broken power-cuts soak etcd-suites demo-cluster bench fuzz vuln packages clean
-.PHONY: aged compile-tests e2e-board e2e-disaster quick rules test-plain test-32 stories golden sim-owner sim-day
-.PHONY: help test-race-short test-without-root test-newest mutants
+# No target is a file.
+.PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*/\1/p' Makefile)
 
 # Releases, end-to-end tests and benchmarks build their binaries with this target, too.
 build: ## the static binary, ./limpet
@@ -55,12 +53,6 @@ release: # binaries and packages of all architectures, hashes, SBOMs, image: DIS
 	cd tools && $(GO) run ./release -repo "$(CURDIR)" -out "$(abspath $(DIST))" -arch "$(ARCH)" \
 		-version "$(VERSION)" -channel "$(CHANNEL)" -mirror "$(MIRROR)" -apt-key "$(abspath $(APT_KEY))" -commit "$(COMMIT)" -time "$(SOURCE_DATE_EPOCH)"
 
-release-check: # two clones, two empty build caches, the same bytes
-	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run TestReproducible ./release
-
-release-smoke: # all architectures: reproducible, run under qemu-user, in an image
-	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 90m -v ./release
-
 run: build ## a member on localhost:2379 with its data in ./default.limpet
 	./limpet server
 
@@ -69,22 +61,13 @@ quick: rules ## before each commit: the rules, go vet, the unit tests, and the c
 		module=$$(dirname $$file); \
 		[ -z "$$(git ls-files "$$module/*.go")" ] || $(GO) vet -C $$module ./... || exit 1; \
 	done
-	$(MAKE) test-plain
-	$(GO) test -C e2e -run 'TestEveryCommandIsTested|AreInTheReference' ./guide
-
-test-plain: # the README's test command; some tests run only without the race detector
 	$(GO) test ./...
-
-test-newest: # the README's test command with the newest Go, which Go downloads; PACKAGES=./wire for some
-	GOTOOLCHAIN=$(NEWEST_GO) $(GO) test $(or $(PACKAGES),./...)
+	$(GO) test -C e2e -run 'TestEveryCommandIsTested|AreInTheReference' ./guide
 
 golden: ## rewrites the golden files and the generated docs; read the diff afterwards
 	LIMPET_UPDATE_GOLDEN=1 LIMPET_LONG_TESTS=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
 		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
 	$(GO) generate ./docs/doctest
-
-test-32: # the unit tests with 32 bits, on amd64
-	GOARCH=386 $(GO) test -timeout 30m ./...
 
 stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
 	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20) \
@@ -92,8 +75,6 @@ stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles;
 	$(if $(SEEDS),,$(GO) test -v -run TestAdditionsAreReached ./internal/testbed/stories -reached='$(CURDIR)/stories.out')
 	LIMPET_LONG_TESTS=1 $(GO) test -run 'TroubleForADay|HasTheListings|ListWhatTheyNeed' ./backup ./cli/internal/copies
 	$(GO) test -run 'NoWorseThanARestore|FollowsTheLastOrder' ./server -salvage-one-in=1 -backup-seeds=$(or $(OWNER_SEEDS),20)
-
-test: test-race test-tools ## unit tests with the race detector, the long ones too
 
 # These packages are built without the detector, which makes them several times as slow and can find nothing in them.
 # The memory of SQLite's translated C code is outside Go's heap; its driver and its libc are checked. The arithmetic of
@@ -108,25 +89,18 @@ RACE    := -race $(foreach p,$(NO_RACE),'-gcflags=$(p)=-race=false -dwarf=false'
 RACE_TEST = CGO_ENABLED=1 GORACE="clear_shadow_mmap_threshold=16777216 $$GORACE" \
 	$(GO) test $(RACE) -exec 'env GOGC=400' -timeout 40m
 
-test-race:
+test: ## unit tests with the race detector, the long ones too
 	LIMPET_LONG_TESTS=1 $(RACE_TEST) ./...
+	$(GO) test -C tools -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
 test-race-short: # the race detector on every package, without the long tests
 	$(RACE_TEST) $$($(GO) list ./... | grep -v '/testbed/stories$$')
 	$(RACE_TEST) ./internal/testbed/stories -seeds=4 -owner-seeds=1
 
-# Root may write everywhere, so root runs these tests as the user nobody.
-test-without-root:
-	$(GO) test -exec 'setpriv --reuid=65534 --regid=65534 --clear-groups' \
-		-run '^Test(ReadOnlyFolder|ImportWithoutRights)$$' ./server/datadir ./cli/internal/copies
-
 # .ci/run compiles first, so that the compiler does not take the processors from tests that have time limits.
 compile-tests:
 	CGO_ENABLED=1 $(GO) list -export -deps -test $(RACE) ./... >/dev/null
 	$(GO) list -C e2e -export -deps -test ./... >/dev/null
-
-test-tools:
-	cd tools && $(GO) test -count=1 ./... # the cache would miss changes outside the module, such as in .ci
 
 rules: # format, new lines, SIZE.txt
 	@test -z "$$(gofmt -l $$(git ls-files '*.go'))" || { gofmt -l $$(git ls-files '*.go'); echo 'run gofmt -w on these'; exit 1; }
@@ -141,30 +115,8 @@ check: rules ## all linters, and the exported names of each release
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
-# Nothing runs the result, so the compiler need not optimise it.
-check-darwin: # the program compiles for macOS, and go vet accepts it there with its tests
-	GOOS=darwin GOARCH=arm64 $(GO) build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null .
-	GOOS=darwin GOARCH=arm64 $(GO) vet -gcflags='all=-N -l -dwarf=false' ./...
-
 size: ## writes the current figures to SIZE.txt
 	cd tools && $(GO) run ./internal/sizecheck -write
-
-e2e: e2e-side e2e-conformance e2e-kube e2e-helm e2e-k3sconfig e2e-browser e2e-monitoring e2e-s3 e2e-install # against the real etcd, other projects' clients, the real Kubernetes, Chromium, Prometheus' parser, a real S3 store, and on booted machines
-
-e2e-side: # beside etcd: answers, metrics, crashes, bad input, command line
-	cd e2e && $(GO) test -p 2 -parallel 2 -count=1 -timeout 40m $$($(GO) list ./... | grep -vE \
-		'e2e/(aged|chaos|conformance|helm|install|kube|memory|monitoring|node|s3)(/|$$)')
-
-e2e-conformance: # the gRPC server: h2spec, gRPC's interop cases, the clients of Node.js and Python; the types of Kubernetes
-	cd e2e/conformance && $(GO) test -count=1 -timeout 20m ./...
-
-e2e-install: # install.sh and the packages on Debians that are booted in containers, as root; the first time, these are fetched
-	cd e2e && $(GO) test -parallel 4 -count=1 -timeout 80m -v ./install # machines mostly wait
-
-e2e-long: # all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
-	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
-	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m ./hosts/addresses
-	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
 
 sim: ## seeded stories in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times
 	$(GO) test -count=$(or $(RUNS),1) -timeout 24h -run 'TestStories|TestSlowCards' ./internal/testbed/stories \
@@ -210,9 +162,6 @@ power-cuts: # the power of one member, and of three at once, is cut under load: 
 soak: # objects come and go in a real kube-apiserver on limpet, whose memory must not grow: MINUTES=N
 	cd e2e/kube && E2E_MINUTES="$(MINUTES)" $(GO) test -count=1 -timeout 24h -v -run TestSoak .
 
-e2e-kube: # kube-apiserver and kube-controller-manager on limpet
-	cd e2e/kube && $(GO) test -parallel 4 -count=1 -timeout 40m -v -skip TestConsole ./...
-
 e2e-node: # kubeadm, a real kubelet and pods on limpet, as root; fetches them with micromamba and apt-get; RUN=Frozen for one test
 	e2e/node/fetch.sh "$(CACHE)/node"
 	cd e2e && E2E_NODE_TOOLS="$(CACHE)/node" $(GO) test -count=1 -timeout 90m -v -run '$(RUN)' -skip '$(SKIP)' ./node
@@ -223,19 +172,6 @@ e2e-board: # write errors, power cuts, install.sh and clusters on emulated ARM b
 	GO="$(GO)" e2e/internal/board/build.sh "$(CACHE)/board" "$(AT)"
 	cd e2e && E2E_BOARD_FILES="$(CACHE)/board" E2E_CUTS="$(CUTS)" E2E_SEED="$(SEED)" \
 		$(GO) test -count=1 -timeout 24h -v -run '$(RUN)' -skip '$(SKIP)' ./internal/board
-
-e2e-failover: # keepalived and Patroni on two boards and a witness, as root: RUN=Address or RUN=Patroni for one
-	bash .ci/packages.sh machines
-	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m -v -run 'TestFailoverOf$(RUN)' ./install
-
-e2e-disaster: # k3s loses all cards and is restored, as root: RUN=AfterEtcd/3 for some
-	cd e2e && E2E_LONG=1 $(GO) test -parallel 3 -count=1 -timeout 90m -v -run 'TestK3sDisaster$(RUN)' ./install
-
-e2e-helm: # the Helm chart
-	cd e2e/helm && $(GO) test -count=1 -timeout 20m -v ./...
-
-e2e-k3sconfig: # the files of limpet k3s-config, by k3s's own parser
-	cd e2e/k3sconfig && $(GO) test -count=1 ./...
 
 e2e-browser: # the console in Chromium, on three members under Kubernetes: RUN=keys for one script of e2e/kube/browser
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .
@@ -248,21 +184,8 @@ screenshots: # the pictures in docs/images, by the same tests, after MINUTES (5)
 		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(MAKE) e2e-browser RUN='(cluster|kubernetes|failures)'
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/images/console-*.png
 
-e2e-monitoring: # alert rules and dashboard, by Prometheus' own parser and engine
-	cd e2e/monitoring && $(GO) test -count=1 ./...
-
-e2e-s3: # snapshots in a bucket of versitygw, which takes some minutes to build the first time
-	cd e2e/s3 && $(GO) test -count=1 -timeout 30m ./...
-
-e2e-memory: # much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
-	cd e2e && E2E_LONG=$(E2E_LONG) $(GO) test -count=1 -timeout 3h -v -run '$(RUN)' ./memory
-e2e-memory: E2E_LONG ?= 1
-
 aged: # the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some
 	cd e2e/aged && $(GO) test -count=1 -parallel 5 -timeout 24h -v -run '$(RUN)' -mb=$(or $(MB),200) -segments=$(or $(SEGMENTS),56000)
-
-etcd-suites: # etcd's own end-to-end tests, with limpet as etcd: RUN=common/TestKV for some, else all of common and e2e
-	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 24h -v -run 'TestEtcds/$(RUN)' ./suites
 
 demo-cluster: build # three boards in namespaces become a cluster, lose the leader, and go on
 	LIMPET=./limpet sh deploy/demo-cluster.sh
@@ -276,8 +199,26 @@ fuzz: # every fuzz target for FUZZTIME, one after the other; or MINUTES=N for al
 vuln: # known vulnerabilities in code that limpet calls; asks Go's database, or VULNDB=file:///FOLDER
 	$(GO) tool -modfile=tools/scanners/go.mod govulncheck $(if $(VULNDB),-db "$(VULNDB)") -tags "$(TAGS)" ./...
 
-packages: # installs the Debian packages that the tests need, as root; ONLY=base leaves out those of make e2e
+packages: # installs the Debian packages that the tests need, as root; ONLY=base leaves out those of the end-to-end tests
 	bash .ci/packages.sh $(ONLY)
 
 clean: ## deletes what the other targets have built
 	rm -rf limpet limpet-witness dist $(CACHE)
+
+# Released manuals name these targets. The parts of .ci/run full have the same tests.
+
+e2e: # the end-to-end tests that need neither E2E_LONG nor a target of their own
+	cd e2e && $(GO) test -p 1 -parallel 3 -count=1 -timeout 80m $$($(GO) list ./... | grep -vE 'e2e/(aged|chaos|memory|node)(/|$$)')
+	cd e2e/k3sconfig && $(GO) test -count=1 ./...
+
+e2e-long: # all scenarios of e2e/hosts, on limpet and on etcd, and more requests to both; over an hour, as root
+	cd e2e && E2E_LONG=1 E2E_REFERENCE=1 $(GO) test -count=1 -timeout 120m -v ./hosts/scenario
+	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 60m ./hosts/addresses
+	cd e2e && E2E_SEEDS=40 $(GO) test -count=1 -timeout 60m -v -run SideBySide .
+
+e2e-memory: # much data and greedy clients under memory caps, as root: RUN=ManyKeys/64MiB for some; E2E_LONG= for each test once
+	cd e2e && E2E_LONG=$(E2E_LONG) $(GO) test -count=1 -timeout 3h -v -run '$(RUN)' ./memory
+e2e-memory: E2E_LONG ?= 1
+
+release-smoke: # all architectures: reproducible, run under qemu-user, in an image
+	cd e2e && E2E_LONG=1 $(GO) test -count=1 -timeout 90m -v ./release

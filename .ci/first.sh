@@ -44,7 +44,9 @@ first_unit() {
 		TestStories TestSlowCards TestOwnerErrs TestInnocentOwner TestLastingTrouble/full_member \
 		TestRecoveredCopyCostsOneCommand TestFirstBoardJoinsTheSurvivor
 	tests damage make damage ONE_IN=20
-	tests no-root make test-without-root
+	# Root may write everywhere, so the user nobody runs these tests.
+	tests no-root go test -exec 'setpriv --reuid=65534 --regid=65534 --clear-groups' \
+		-run '^Test(ReadOnlyFolder|ImportWithoutRights)$' ./server/datadir ./cli/internal/copies
 }
 
 # skipped_as_long runs the tests that the step unit has skipped for their length, except those of the stories.
@@ -70,6 +72,6 @@ first_end_to_end() {
 	tests memory only e2e/memory TestLargePutsAtOnce TestLargeFilesArePaced
 	tests s3 only e2e/s3 TestCommands
 	tests clients only e2e/conformance TestEtcdClientNode TestEtcdClientPython
-	tests monitoring make e2e-monitoring
-	tests tools make test-tools
+	tests monitoring go test -C e2e ./monitoring/...
+	tests tools go test -C tools ./...
 }

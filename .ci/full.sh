@@ -12,17 +12,19 @@ long() { E2E_LONG=1 E2E_REFERENCE=1 tests "$1" go test -C "$2" -timeout 90m "${@
 part_unit() {
 	# shellcheck disable=SC2046 # one word for each package
 	LIMPET_LONG_TESTS=1 long unit . $(go list ./... | grep -v '/testbed/stories$')
-	tests newest-go make test-newest
+	tests newest-go env GOTOOLCHAIN=go1.27.3 go test ./...
 	long bench bench -skip "$measurements" ./...
 }
 
 part_race() { tests race make test; }
 
 part_platforms() {
-	must darwin make check-darwin
+	local unoptimised='-gcflags=all=-N -l -dwarf=false' # nothing runs the result
+	must darwin env GOOS=darwin GOARCH=arm64 go build "$unoptimised" -ldflags='-s -w' -o /dev/null .
+	must darwin-vet env GOOS=darwin GOARCH=arm64 go vet "$unoptimised" ./...
 	must arm64 env GOARCH=arm64 go build -o /dev/null .
 	must armv6 env GOARCH=arm GOARM=6 go build -o /dev/null .
-	tests 32-bits make test-32
+	tests 32-bits env GOARCH=386 go test -timeout 30m ./...
 }
 
 part_stories() {
@@ -149,8 +151,8 @@ part_board-witness() { tests board make e2e-board RUN='^TestCluster.*Witness'; }
 # The files of a release. TestReproducible compiles each architecture twice, without a cache.
 
 part_release() { long release e2e -parallel 2 -skip '^TestReproducible$' ./release; }
-part_reproducible-64() { E2E_ARCH=amd64,arm64,riscv64 tests release make release-check; }
-part_reproducible-32() { E2E_ARCH=armv5,armv6,armv7,mips,mipsle tests release make release-check; }
+part_reproducible-64() { E2E_ARCH=amd64,arm64,riscv64 long release e2e -run '^TestReproducible$' ./release; }
+part_reproducible-32() { E2E_ARCH=armv5,armv6,armv7,mips,mipsle long release e2e -run '^TestReproducible$' ./release; }
 
 # These tests measure, so they need an idle machine.
 measurements='^Test(BackupCost|BesideRelease|WearAtDevice|WitnessCost|WitnessLine)$'

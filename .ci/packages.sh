@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # packages.sh [base|machines|board] installs the Debian packages that the tests need and this machine lacks.
-# Without root, it names the missing ones and fails. base leaves out those that only make e2e needs.
+# Without root, it names the missing ones and fails. base leaves out those that only the end-to-end tests need.
 # machines is base and those that boot a Debian. board is only those of make e2e-board; no other choice has its emulator.
 set -euo pipefail
 case ${1:-} in

@@ -28,7 +28,7 @@ apt-get -c apt.conf install --download-only --yes $2`
 func skipUnlessFailover(t *testing.T) {
 	t.Helper()
 	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("needs E2E_LONG=1: run make e2e-failover")
+		t.Skip("needs E2E_LONG=1: run .ci/run full sites")
 	}
 }
 

@@ -32,7 +32,7 @@ var usesEtcdutl = regexp.MustCompile(`^Test(CtlV3(Auth)?Snapshot|Issue6361$)`)
 // TestEtcds runs each of etcd's tests in its own process.
 func TestEtcds(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("this takes up to half an hour: make etcd-suites")
+		t.Skip("this takes up to half an hour, and needs E2E_LONG=1")
 	}
 	folder, programs := copyModule(t), linkPrograms(t)
 	for _, pkg := range []string{"common", "e2e"} {

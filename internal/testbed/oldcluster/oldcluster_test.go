@@ -61,7 +61,7 @@ func TestClientsRunOutOfStreamIDs(t *testing.T) {
 	})
 }
 
-// TestYear2038AndRevision32 matters most with 32 bits: make test-32.
+// TestYear2038AndRevision32 matters most with 32 bits: GOARCH=386.
 func TestYear2038AndRevision32(t *testing.T) {
 	testtime.Long(t)
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
