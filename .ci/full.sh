@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # The full tier: all tests, including the long ones. Each function part_NAME is a part, and may take an hour on two
-# cores. A new part also needs an entry in CONTRIBUTING.md and in the workflow.
+# cores. A new part needs a comment like those below, and an entry in the workflow.
 #
 # If parts share a package, one of them runs all tests that the others do not select. So a new test needs no entry here.
 
@@ -9,6 +9,8 @@ long() { E2E_LONG=1 E2E_REFERENCE=1 tests "$1" go test -C "$2" -timeout 90m "${@
 
 # Unit tests and simulations.
 
+# The long unit tests; Go 1.27; the unit tests of bench.
+# Run it after a change to: storage, HTTP, bench, dependencies.
 part_unit() {
 	# shellcheck disable=SC2046 # one word for each package
 	LIMPET_LONG_TESTS=1 long unit . $(go list ./... | grep -v '/testbed/stories$')
@@ -16,8 +18,12 @@ part_unit() {
 	long bench bench -skip "$measurements" ./...
 }
 
+# The long unit tests with the race detector.
+# Run it after a change to: locks, goroutines.
 part_race() { tests race make test; }
 
+# Builds for macOS, arm64 and ARMv6; the unit tests with 32 bits.
+# Run it after a change to: system calls, sizes of integers.
 part_platforms() {
 	local unoptimised='-gcflags=all=-N -l -dwarf=false' # nothing runs the result
 	must darwin env GOOS=darwin GOARCH=arm64 go build "$unoptimised" -ldflags='-s -w' -o /dev/null .
@@ -27,28 +33,38 @@ part_platforms() {
 	tests 32-bits env GOARCH=386 go test -timeout 30m ./...
 }
 
+# 200 stories, which must reach each addition to Raft in raftfsm/DESIGN.md; all lasting troubles and damaged files, one
+# case in 20 of the sweep.
+# Run it after a change to: raft, membership, the witness, repairs.
 part_stories() {
 	tests stories make stories
 	tests damage make damage
 	tests sweep make sweep ONE_IN=20
 }
 
+# Each fuzz target.
+# Run it after a change to: a decoder.
 part_fuzz() { must fuzz make fuzz MINUTES=30; }
 
 # The tests must find faults that were planted.
 
+# Dropped syncs and permission checks.
+# Run it after a change to: a sync, a permission check.
 part_mutants() { must mutants make mutants; }
 
+# Builds that are broken on purpose.
+# Run it after a change to: the checks of the stories, the damage matrix or chaos.
 part_broken() {
 	tests stories make sim-broken
 	tests damage make damage-broken
 }
-
 part_broken-chaos() { tests chaos make chaos-broken; }
 
 # Members as processes.
 
-# This part also has each package of the module e2e that no other part has.
+# Comparisons with etcd 3.7 and 3.5; gRPC conformance; monitoring; each package of the module e2e that no other part
+# has.
+# Run it after a change to: the APIs, authentication, TLS, metrics.
 part_side() {
 	local packages='aged|backup|install|internal/board|memory|mounts|move|node|released?|suites'
 	local trees='chaos|helm|hosts|kube|s3'
@@ -58,12 +74,16 @@ part_side() {
 	long side e2e -p 2 -parallel 2 $(go list -C e2e ./... | grep -vE "$elsewhere")
 }
 
+# All comparisons with earlier releases.
+# Run it after a change to: a stored format, a flag, JSON output.
 part_released() {
 	# shellcheck disable=SC2046 # one word for each release
 	build_programs etcd kine versitygw $(releases)
 	long released e2e -parallel 2 ./released
 }
 
+# Backups under faults; S3, FAT and NFS; import and export.
+# Run it after a change to: backups, snapshots, restores, imports.
 part_backup() {
 	must postgresql env E2E_LONG=1 bash .ci/packages.sh
 	build_programs etcd etcdutl etcd-3.5 kine versitygw
@@ -71,11 +91,15 @@ part_backup() {
 	long s3 e2e/s3 ./...
 }
 
+# etcd's robustness checks; power cuts.
+# Run it after a change to: raft, the write path, watches, leases.
 part_chaos() {
 	build_programs
 	long chaos e2e -parallel 6 -skip '^TestBrokenBuilds$' ./chaos/...
 }
 
+# Several hosts: addresses, proxies, manifests.
+# Run it after a change to: discovery, the peer port, recovery.
 part_hosts() {
 	local traefik=$PWD/.cache/traefik # Debian has no package of it
 	[ -x "$traefik/bin/traefik" ] ||
@@ -84,6 +108,8 @@ part_hosts() {
 	PATH=$PATH:$traefik/bin long hosts e2e -p 1 -parallel 2 $(go list -C e2e ./hosts/... | grep -v '/scenario$')
 }
 
+# Several hosts: lost members and quorums.
+# Run it after a change to: discovery, the peer port, recovery.
 part_scenarios() {
 	build_programs etcd
 	long scenarios e2e -parallel 2 ./hosts/scenario
@@ -93,28 +119,42 @@ memory() {
 	build_programs
 	long memory e2e "$@" ./memory
 }
+
+# Memory caps, in MiB.
+# Run it after a change to: buffers, caches, limits.
 part_memory-64() { memory -skip '^TestManyKeys$|/^(128|256)MiB$'; }
 part_memory-128() { memory -run '/^128MiB$' -skip '^TestManyKeys$'; }
 part_memory-256() { memory -run '/^256MiB$' -skip '^TestManyKeys$'; }
+
+# Many keys under each of these caps.
+# Run it after a change to: the index of keys, the start of a member.
 part_memory-keys() { memory -run '^TestManyKeys$'; }
 
+# The jobs of the manual on old data and slow disks.
+# Run it after a change to: a job that reads all data.
 part_aged() {
 	build_programs
 	tests aged make aged MB=20 SEGMENTS=700
 }
 
+# etcd's own tests.
+# Run it after a change to: the v3 API, etcd's flags or version.
 part_etcd-common() { long suites e2e -run '^TestEtcds$/^common$' ./suites; }
 part_etcd-ctl() { long suites e2e -run '^TestEtcds$/^e2e$/^TestCtl' ./suites; }
 part_etcd-e2e() { long suites e2e -skip '^TestEtcds$/^common$|^TestEtcds$/^e2e$/^TestCtl' ./suites; }
 
 # Kubernetes.
 
+# kube-apiserver and Helm.
+# Run it after a change to: watches, compaction, limpet revert, deploy.
 part_kube() {
 	build_programs etcd etcdutl helm kine kube-apiserver kube-controller-manager kubectl
 	E2E_MINUTES=10 long kube e2e/kube -parallel 4 -skip '^TestConsole$' ./...
 	long helm e2e/helm ./...
 }
 
+# Each page in Chromium.
+# Run it after a change to: the console.
 part_console() {
 	build_programs kube-apiserver kube-controller-manager kubectl versitygw
 	tests browser make e2e-browser
@@ -125,7 +165,13 @@ kubelets() {
 	build_programs helm
 	tests node make e2e-node "$@"
 }
+
+# A real kubelet.
+# Run it after a change to: watches, compaction, limpet revert, deploy.
 part_node() { kubelets SKIP=TestStatefulSet; }
+
+# The Helm chart on three real kubelets.
+# Run it after a change to: deploy, joining, restores.
 part_pods() { kubelets RUN=TestStatefulSet; }
 
 # Booted machines.
@@ -134,29 +180,53 @@ machines() {
 	build_programs etcd k3s kine kube-apiserver kubectl versitygw
 	long install e2e -parallel 3 "$@" ./install
 }
+
+# install.sh and the packages on booted machines.
+# Run it after a change to: install.sh, units, doctor, tutorials.
 part_install() { machines -skip '^Test(K3s|Failover|Healthy|ManySites)'; }
+
+# The set-ups that doctor judges, keepalived and Patroni.
+# Run it after a change to: install.sh, units, doctor, tutorials.
 part_sites() { machines -run '^Test(Failover|Healthy|ManySites)'; }
+
+# The disaster recovery of k3s; rotations has the same across rotated secrets.
+# Run it after a change to: limpet k3s, the files in a backup.
 part_disaster() { machines -run '^TestK3sDisaster' -skip '^TestK3sDisasterAcross'; }
 part_rotations() { machines -run '^TestK3sDisasterAcross'; }
 
+# k3s: setup and migration.
+# Run it after a change to: limpet k3s, the files in a backup.
 part_k3s() {
 	machines -run '^TestK3s' -skip '^TestK3sDisaster'
 	long k3sconfig e2e/k3sconfig ./...
 }
 
+# Write errors and power cuts on emulated ARM boards.
+# Run it after a change to: how files are written, the system call filter.
 part_board() { tests board make e2e-board CUTS=70 SKIP=^TestCluster; }
+
+# Three emulated boards, and two with a witness: installation, power cuts and a new card under load.
+# Run it after a change to: timeouts, the start of a member, install.sh.
 part_board-three() { tests board make e2e-board RUN=^TestCluster SKIP=Witness; }
 part_board-witness() { tests board make e2e-board RUN='^TestCluster.*Witness'; }
 
-# The files of a release. TestReproducible compiles each architecture twice, without a cache.
+# The files of a release.
 
+# The programs, packages and images of all architectures.
+# Run it after a change to: tools/release, the small build, dependencies.
 part_release() { long release e2e -parallel 2 -skip '^TestReproducible$' ./release; }
+
+# Each architecture, compiled twice without a cache.
+# Run it after a change to: tools/release, the small build, dependencies.
 part_reproducible-64() { E2E_ARCH=amd64,arm64,riscv64 long release e2e -run '^TestReproducible$' ./release; }
 part_reproducible-32() { E2E_ARCH=armv5,armv6,armv7,mips,mipsle long release e2e -run '^TestReproducible$' ./release; }
 
-# These tests measure, so they need an idle machine.
+# Measurements.
+
 measurements='^Test(BackupCost|BesideRelease|WearAtDevice|WitnessCost|WitnessLine)$'
 
+# Speed beside the last release; wear; the cost of backup and witness. It needs an idle machine.
+# Run it after a change to: code that each request runs.
 part_measurements() {
 	local -x RELEASE_BIN LITESTREAM_BIN=$PWD/.cache/bin/litestream WEAR_MINUTES=2 WITNESS_MINUTES=2
 	must litestream go build -C bench/litestream -o "$LITESTREAM_BIN" github.com/benbjohnson/litestream/cmd/litestream

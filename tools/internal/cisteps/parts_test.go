@@ -8,9 +8,13 @@ import (
 	"testing"
 )
 
-var workflowParts = regexp.MustCompile(`(?m)^ +part: \[([^]]+)\]`)
+var (
+	workflowParts = regexp.MustCompile(`(?m)^ +part: \[([^]]+)\]`)
+	partFunction  = regexp.MustCompile(`(?m)^part_[a-z0-9-]+`)
+)
 
-// TestEveryPartIsListed checks that the workflow runs each part of the full tier, and that CONTRIBUTING.md names it.
+// TestEveryPartIsListed checks that the workflow runs each part of the full tier, and that a comment says when to
+// run it.
 func TestEveryPartIsListed(t *testing.T) {
 	out, err := exec.Command("../../../.ci/run", "full").Output()
 	if err != nil {
@@ -27,10 +31,10 @@ func TestEveryPartIsListed(t *testing.T) {
 		t.Errorf("the workflow has the parts %q, want %q", nightly, parts)
 	}
 
-	guide := readFromRoot(t, "CONTRIBUTING.md")
-	for _, part := range parts {
-		if !regexp.MustCompile("(?m)^\\|[^|]*`" + part + "`").MatchString(guide) {
-			t.Errorf("CONTRIBUTING.md has no row for the part %s", part)
+	for paragraph := range strings.SplitSeq(readFromRoot(t, ".ci/full.sh"), "\n\n") {
+		part := partFunction.FindString(paragraph)
+		if part != "" && !strings.Contains(paragraph, "\n# Run it after a change to: ") {
+			t.Errorf(".ci/full.sh does not say after which changes to run %s", part)
 		}
 	}
 }
