@@ -41,7 +41,7 @@ build: ## the static binary, ./limpet
 		-ldflags "$(LDFLAGS)$(if $(DEFINE), -X $(DEFINE))" -o "$(BINARY)" $(MAIN)
 
 help:
-	@awk -F ':.* ## ' '/^[a-z]+:.* ## / { printf "make %-7s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.* ## ' '/^[a-z]+:.* ## / { printf "make %-8s %s\n", $$1, $$2 }' Makefile
 	@echo
 	@echo 'Run .ci/run before you submit a change. CONTRIBUTING.md and e2e/README.md have the other targets.'
 
@@ -64,10 +64,14 @@ quick: rules ## before each commit: the rules, go vet, the unit tests, and the c
 	$(GO) test ./...
 	$(GO) test -C e2e -run 'TestEveryCommandIsTested|AreInTheReference' ./guide
 
-golden: ## rewrites the golden files and the generated docs; read the diff afterwards
-	LIMPET_UPDATE_GOLDEN=1 LIMPET_LONG_TESTS=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir \
-		$(shell git grep -l --untracked '"limpet/internal/testbed/golden"' -- '*_test.go'))))
-	$(GO) generate ./docs/doctest
+# The test files that compare a text with a file. With LIMPET_UPDATE_GOLDEN, their tests write that file.
+GOLDEN = $(shell git grep -lE --untracked 'testbed/golden"|docs/doctest"|new.*Transcript' -- '*_test.go' ':!e2e' ':!bench' ':!tools')
+
+generate: ## rewrites each generated file: the reference, golden files, generated code, SIZE.txt; read the diff afterwards
+	$(GO) generate ./api/recipepb ./kubeobject
+	@LIMPET_UPDATE_GOLDEN=1 LIMPET_LONG_TESTS=1 $(GO) test -count=1 $(sort $(addprefix ./,$(dir $(GOLDEN)))) \
+		-run "^($$(sed -n 's/^func \(Test[A-Za-z0-9_]*\)(t .*/\1/p' $(GOLDEN) | paste -sd '|' -))\$$"
+	$(MAKE) size
 
 stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles; SEEDS=N and OWNER_SEEDS=N for fewer
 	LIMPET_LONG_TESTS=1 $(GO) test -timeout 40m ./internal/testbed/stories -seeds=$(or $(SEEDS),200) -owner-seeds=$(or $(OWNER_SEEDS),20) \
@@ -115,7 +119,7 @@ check: rules ## all linters, and the exported names of each release
 	$(GO) mod tidy -diff
 	$(GO) test -run 'TestImports' imports_test.go # the file alone: the package would be linked with the whole product
 
-size: ## writes the current figures to SIZE.txt
+size: ## writes only SIZE.txt
 	cd tools && $(GO) run ./internal/sizecheck -write
 
 sim: ## seeded stories in simulated time: SEEDS=N of them, or SEED=N for one, RUNS=N times

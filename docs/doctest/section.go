@@ -20,7 +20,7 @@ func Keep(t testing.TB, file, section, text string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	begin := fmt.Sprintf("<!-- %s: written by go generate -->\n", section)
+	begin := fmt.Sprintf("<!-- %s: written by make generate -->\n", section)
 	end := fmt.Sprintf("<!-- end of %s -->\n", section)
 	head, rest, begins := strings.Cut(string(old), begin)
 	_, tail, ends := strings.Cut(rest, end)

@@ -1,7 +1,7 @@
 // Command kubetypes writes kubeobject/schema.txt, the table of Kubernetes' built-in types, from the tags of their Go
 // structs. kubeobject/schema.go describes the format. The tests compare kubeobject with Kubernetes' serializers.
 //
-// To follow a new Kubernetes, update the k8s.io modules in e2e/go.mod and run `go generate ./kubeobject`.
+// To follow a new Kubernetes, update the k8s.io modules in e2e/go.mod and run `make generate`.
 package main
 
 import (

@@ -34,7 +34,7 @@ func TestSchemaIsCurrent(t *testing.T) {
 	committed, err := os.ReadFile("../../../kubeobject/schema.txt")
 	check(t, err)
 	if string(committed) != generate() {
-		t.Error("kubeobject/schema.txt is out of date: run go generate ./kubeobject")
+		t.Error("kubeobject/schema.txt is out of date: run make generate")
 	}
 }
 

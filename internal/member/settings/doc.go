@@ -7,5 +7,5 @@
 // line, the variables, the configuration file, the backup and bug reports all follow from it.
 //
 // Package server has aliases of Config and of the types of its fields. An exported method of these types would be
-// public for good, so their helpers are functions. After a change to these types, run go generate ./docs/doctest.
+// public for good, so their helpers are functions. After a change to these types, run make generate.
 package settings

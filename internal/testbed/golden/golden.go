@@ -1,7 +1,8 @@
 // Package golden answers: does the program still print the text that a file has?
 //
 // Tests assert IDs, exit codes and JSON. Sentences stand in golden files, which tests rewrite if the environment has
-// LIMPET_UPDATE_GOLDEN=1. After a change of wording, run make golden and read the diff.
+// LIMPET_UPDATE_GOLDEN=1. After a change of wording, run make generate and read the diff. It runs only the tests
+// in files that import this package, or call a helper whose name is like newK3sTranscript.
 //
 // A text must be the same in each run and on each machine: no temporary paths, ports, random IDs or real times.
 package golden
@@ -45,13 +46,13 @@ func File(t testing.TB, file, got string) {
 			t.Fatal(err)
 		}
 	case err != nil:
-		t.Errorf("%v; make golden writes the file", err)
+		t.Errorf("%v; make generate writes the file", err)
 	default:
 		gots, wants := strings.SplitAfter(got, "\n"), strings.SplitAfter(string(want), "\n")
 		i := 0
 		for gots[i] == wants[i] { // only the last element lacks a newline, so neither list ends before a difference
 			i++
 		}
-		t.Errorf("%s:%d differs; if that is intended, run make golden\n got %q\nwant %q", file, i+1, gots[i], wants[i])
+		t.Errorf("%s:%d differs; if that is right, run make generate\n got %q\nwant %q", file, i+1, gots[i], wants[i])
 	}
 }
