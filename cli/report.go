@@ -70,7 +70,7 @@ func printAddresses(w *strings.Builder, members []cluster.MemberReport) {
 
 // printMembers prints a table of the members, sorted by name.
 func printMembers(w *strings.Builder, r *cluster.Report) {
-	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "LAST CONTACT", "DISK p99", "VERSION", "RTT"}}
+	t := printer.Table{{"MEMBER", "ID", "ROLE", "STATE", "LAG", "CONTACT", "DISK p99", "VERSION", "RTT"}}
 	// If no member answers, not even the one that reports, the states are not known.
 	known := slices.ContainsFunc(r.Members, func(m cluster.MemberReport) bool { return m.Answers })
 	byName := slices.SortedStableFunc(slices.Values(r.Members), func(a, b cluster.MemberReport) int {

@@ -64,7 +64,8 @@ func TestStatusFitsOnAScreen(t *testing.T) {
 		r.Members = append(r.Members, cluster.MemberReport{
 			ID: "8e9e05c52164694d", Name: name, Role: "not started", Answers: true, Lag: 123456,
 			Version:   "v0.3.0-dev.20260102030405-0123456789ab-dirty",
-			ContactMs: 1_234_567, StuckMs: 60_000, SyncMicro: 123_456, PeerURLs: []string{"https://192.168.178.101:2380"}, Replaces: "8e9e05c52164694e",
+			ContactMs: 1_234_567, StuckMs: 60_000, SyncMicro: 123_456, RoundTripMicro: 412_345,
+			PeerURLs: []string{"https://192.168.178.101:2380"}, Replaces: "8e9e05c52164694e",
 		})
 	}
 	row := board
