@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
@@ -24,6 +25,9 @@ const (
 	// batchStagger is the time between the starts of two rows of a batch. Without it, the first servers of all rows
 	// would compete for the CPU.
 	batchStagger = 3 * time.Second
+	// networkClustersPerCore limits the clusters of the group network that run at the same time. Each needs about
+	// 8 % of a core with its network and its clients. On a fuller machine, waits for a core would count as latency.
+	networkClustersPerCore = 5
 )
 
 // runRows runs the rows that need a quiet machine batch after batch, and then all others at the same time. It
@@ -61,14 +65,24 @@ func quietBatches(rows []*row) (batches [][]*row) {
 	return batches
 }
 
-// runBatch runs rows at the same time.
+// runBatch runs rows at the same time, as far as the cores allow.
 func (b *bench) runBatch(ctx context.Context, rows []*row) {
+	limit := len(rows)
+	if rows[0].isOnNetwork() {
+		limit = max(1, networkClustersPerCore*runtime.NumCPU()/len(b.sides))
+	}
+	running := make(chan struct{}, limit)
+
 	var wg sync.WaitGroup
 	for i, r := range rows {
+		running <- struct{}{}
 		if i > 0 && sleep(ctx, batchStagger) != nil {
 			break
 		}
-		wg.Go(func() { b.runRow(ctx, r) }) // ends with the row
+		wg.Go(func() { // ends with the row
+			b.runRow(ctx, r)
+			<-running
+		})
 	}
 	wg.Wait()
 }

@@ -138,6 +138,7 @@ func newRelease(ctx context.Context) (*side, error) {
 		return nil, fmt.Errorf("%s version: %w", bin, err)
 	}
 	version, _, _ := strings.Cut(string(text), "\n")
+	version = strings.TrimPrefix(version, "limpet Version: ")
 	return &side{name: releaseSide, bin: bin, version: version, args: limpetFlags}, nil
 }
 
