@@ -66,7 +66,7 @@ part_broken-chaos() { tests chaos make chaos-broken; }
 # has.
 # Run it after a change to: the APIs, authentication, TLS, metrics.
 part_side() {
-	local packages='aged|backup|install|internal/board|memory|mounts|move|node|released?|suites'
+	local packages='aged|backup|install|internal/(board|network)|memory|mounts|move|node|released?|suites'
 	local trees='chaos|helm|hosts|kube|s3'
 	local elsewhere="/e2e/(($packages)\$|($trees)(/|\$))"
 	build_programs etcd etcdctl etcdutl etcd-3.5 etcdctl-3.5
@@ -113,6 +113,13 @@ part_hosts() {
 part_scenarios() {
 	build_programs etcd
 	long scenarios e2e -parallel 2 ./hosts/scenario
+}
+
+# Links that pause, lose packets or fail; three sites over WireGuard, with kube-apiserver.
+# Run it after a change to: elections, timeouts, the peer port, the witness.
+part_network() {
+	build_programs kube-apiserver 3171d162
+	long network e2e -parallel 3 ./internal/network
 }
 
 memory() {

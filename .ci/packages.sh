@@ -83,6 +83,9 @@ need buildah buildah
 # proxies before a member: e2e/hosts/proxies
 need caddy caddy
 need haproxy haproxy
+# a VPN between sites: e2e/internal/network
+need wireguard-go wireguard-go
+need wg wireguard-tools
 # kine on PostgreSQL, only in the long tests: e2e/move
 [ -z "${E2E_LONG:-}" ] || need /usr/lib/postgresql postgresql
 # the guides: e2e/guide

@@ -52,8 +52,8 @@ jobs:
       matrix:
         part: [aged, backup, board, board-three, board-witness, broken, broken-chaos, chaos, console, disaster,
           etcd-common, etcd-ctl, etcd-e2e, fuzz, hosts, install, k3s, kube, measurements, memory-128, memory-256,
-          memory-64, memory-keys, mutants, node, platforms, pods, race, release, released, reproducible-32,
-          reproducible-64, rotations, scenarios, side, sites, stories, unit]
+          memory-64, memory-keys, mutants, network, node, platforms, pods, race, release, released,
+          reproducible-32, reproducible-64, rotations, scenarios, side, sites, stories, unit]
     steps:
       - *checkout
       - *node

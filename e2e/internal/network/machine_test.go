@@ -1,0 +1,124 @@
+//go:build linux
+
+package network
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"limpet/e2e/hosts"
+	"limpet/e2e/proc"
+	"limpet/internal/testbed/poorlink"
+)
+
+// clientAddress is where a member serves the clients on its board.
+const clientAddress = "127.0.0.1:2379"
+
+// machine is a board with a member, or the machine of a witness.
+type machine struct {
+	*hosts.Host
+	t       *testing.T
+	number  int // the first is 1
+	port    *poorlink.Port
+	links   poorlink.Links // to all other machines
+	dataDir string
+	limpet  *hosts.Process
+	conn    *grpc.ClientConn // to clientAddress; a witness does not answer there
+}
+
+// newMachine returns a machine whose interface eth0 is up, and has no address yet.
+func newMachine(t *testing.T, network *poorlink.Network, name string, number int) *machine {
+	t.Helper()
+	m := &machine{Host: hosts.NewUnconnected(t, name), t: t, number: number}
+	m.port = m.Plug("eth0", network)
+	m.links = network.Of(m.port)
+	m.Configure("link set eth0 up")
+
+	m.dataDir = filepath.Join(t.TempDir(), "data")
+	m.limpet = m.newProcess("limpet", proc.Binary(t, proc.Limpet))
+
+	dial := func(ctx context.Context, addr string) (net.Conn, error) { return m.DialContext(ctx, "tcp", addr) }
+	retry := backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1, MaxDelay: 100 * time.Millisecond}
+	conn, err := grpc.NewClient("passthrough:///"+clientAddress,
+		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: callTimeout, Backoff: retry}))
+	must(t, "make a client", err)
+	t.Cleanup(func() { conn.Close() })
+	m.conn = conn
+	return m
+}
+
+// newProcess is NewProcess, but keeps the log in the folder that E2E_KEEP names.
+func (m *machine) newProcess(name, path string) *hosts.Process {
+	p := m.NewProcess(name, path)
+	if os.Getenv("E2E_KEEP") == "" {
+		return p
+	}
+
+	folder := filepath.Join(os.Getenv("E2E_KEEP"), strings.ReplaceAll(m.t.Name(), "/", "_"))
+	must(m.t, "make the folder for logs", os.MkdirAll(folder, 0o755))
+	m.t.Cleanup(func() {
+		file := filepath.Join(folder, m.Name()+"-"+name+".log")
+		if err := os.WriteFile(file, []byte(p.Log.Text()), 0o644); err != nil {
+			m.t.Errorf("keep the log: %v", err)
+		}
+	})
+	return p
+}
+
+// run runs a program on the machine, and returns its output. The test fails if the program does.
+func (m *machine) run(program string, args ...string) string {
+	m.t.Helper()
+	result := m.Exec(program, args...)
+	if result.Code != 0 {
+		m.t.Fatalf("%s %q on %s: %+v", program, args, m.Name(), result)
+	}
+	return result.Stdout
+}
+
+// writeFile writes a temporary file, and returns its path.
+func (m *machine) writeFile(name, content string) string {
+	m.t.Helper()
+	path := filepath.Join(m.t.TempDir(), name)
+	must(m.t, "write "+name, os.WriteFile(path, []byte(content), 0o600))
+	return path
+}
+
+func (m *machine) status(ctx context.Context) (*pb.StatusResponse, error) {
+	return pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
+}
+
+// checkWitness returns an error unless the board reaches a witness that has a vote.
+func (m *machine) checkWitness(ctx context.Context) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+clientAddress+"/metrics", nil)
+	if err != nil {
+		return err
+	}
+	resp, err := (&http.Transport{DialContext: m.DialContext, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(string(text), "\nlimpet_witness_up 1") {
+		return fmt.Errorf("limpet_witness_up is not 1 on %s", m.Name())
+	}
+	return nil
+}

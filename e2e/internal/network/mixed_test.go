@@ -1,0 +1,55 @@
+//go:build linux
+
+package network
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"limpet/e2e/programs"
+	"limpet/internal/testbed/poorlink"
+)
+
+// release is the commit of v0.7.0.
+const release = "3171d162"
+
+// TestMixedWithRelease runs members of the release beside current ones, while each machine pauses. Each board leads
+// for a while, and is then cut off.
+func TestMixedWithRelease(t *testing.T) {
+	t.Parallel()
+	program, err := programs.Released(t.Context(), release)
+	if errors.Is(err, programs.ErrNoHistory) {
+		t.Skip(err)
+	}
+	must(t, "build the release", err)
+
+	for _, tc := range []struct {
+		name  string
+		shape shape
+		old   []int // the numbers of the machines that run the release
+	}{
+		{"OneOldBoard", threeBoards, []int{1}},
+		{"TwoOldBoards", threeBoards, []int{2, 3}},
+		{"OldWitness", withWitness, []int{3}},
+		{"OldBoardAndNewWitness", withWitness, []int{2}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, tc.shape)
+			for _, number := range tc.old {
+				c.machines[number-1].limpet.Use(program)
+			}
+			c.addIPv4()
+			c.startPauses()
+			c.found()
+
+			for _, b := range c.boards {
+				c.moveLeader(b)
+				time.Sleep(2 * poorlink.Scans.Every) // each machine pauses about twice
+				c.cutOff("the chosen leader", b, shortOutage)
+			}
+			c.checkAtEnd()
+		})
+	}
+}

@@ -1,0 +1,131 @@
+//go:build linux
+
+package network
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+const (
+	// writeInterval is the time between two writes at one board.
+	writeInterval = 200 * time.Millisecond
+	// The keys of the writes are in [keyPrefix, keysEnd).
+	keyPrefix, keysEnd = "/writes/", "/writes0"
+)
+
+// writes puts new keys at each board, and remembers those that were acknowledged. No write waits for another, so
+// some are always under way when a fault begins or ends.
+type writes struct {
+	stopped chan struct{}
+	stop    func() // waits for the writes that have begun; may be called twice
+	running sync.WaitGroup
+
+	mu           sync.Mutex // guards the fields below
+	acknowledged []acknowledgement
+	failed       int // after the first acknowledged write of their board
+	lastErr      map[*machine]error
+}
+
+// acknowledgement is a successful write.
+type acknowledgement struct {
+	board *machine
+	key   string
+	sent  time.Time
+	rev   int64
+	term  uint64
+}
+
+func startWrites(t *testing.T, boards []*machine) *writes {
+	w := &writes{stopped: make(chan struct{}), lastErr: map[*machine]error{}}
+	w.stop = sync.OnceFunc(func() {
+		close(w.stopped)
+		w.running.Wait()
+	})
+	t.Cleanup(w.stop)
+
+	for _, b := range boards {
+		w.running.Go(func() { w.run(t.Context(), b) }) // ends with stop
+	}
+	return w
+}
+
+func (w *writes) run(ctx context.Context, b *machine) {
+	for n := 0; ; n++ {
+		key := fmt.Sprintf("%s%s/%d", keyPrefix, b.Name(), n)
+		w.running.Go(func() { w.put(ctx, b, key) }) // ends after callTimeout at the latest
+
+		select {
+		case <-time.After(writeInterval):
+		case <-w.stopped:
+			return
+		}
+	}
+}
+
+func (w *writes) put(ctx context.Context, b *machine, key string) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	sent := time.Now()
+	resp, err := pb.NewKVClient(b.conn).Put(ctx, &pb.PutRequest{Key: []byte(key)})
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err != nil {
+		if slices.ContainsFunc(w.acknowledged, func(a acknowledgement) bool { return a.board == b }) {
+			w.failed++
+		}
+		w.lastErr[b] = err
+		return
+	}
+	w.acknowledged = append(w.acknowledged, acknowledgement{b, key, sent, resp.Header.Revision, resp.Header.RaftTerm})
+}
+
+// checkAcknowledged returns an error unless a board has acknowledged a write that was sent after a moment.
+func (w *writes) checkAcknowledged(b *machine, sentAfter time.Time) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	isNew := func(a acknowledgement) bool { return a.board == b && a.sent.After(sentAfter) }
+	if !slices.ContainsFunc(w.acknowledged, isNew) {
+		return fmt.Errorf("no new write is acknowledged; the last error was: %v", w.lastErr[b])
+	}
+	return nil
+}
+
+// missingAt returns the acknowledged keys that a board does not have with the revision of their answer. So it also
+// finds a write that was applied twice. The caller must call stop first.
+func (w *writes) missingAt(ctx context.Context, b *machine) (missing []string, err error) {
+	all, err := pb.NewKVClient(b.conn).Range(ctx, &pb.RangeRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd)})
+	if err != nil {
+		return nil, err
+	}
+	writtenOnceAt := map[string]int64{}
+	for _, kv := range all.Kvs {
+		if kv.Version == 1 {
+			writtenOnceAt[string(kv.Key)] = kv.ModRevision
+		}
+	}
+
+	for _, a := range w.acknowledged {
+		if writtenOnceAt[a.key] != a.rev {
+			missing = append(missing, a.key)
+		}
+	}
+	return missing, nil
+}
+
+// summary describes all writes for the test's log. The caller must call stop first.
+func (w *writes) summary() string {
+	terms := map[uint64]bool{}
+	for _, a := range w.acknowledged {
+		terms[a.term] = true
+	}
+	return fmt.Sprintf("%d writes were acknowledged in %d terms, and %d failed",
+		len(w.acknowledged), len(terms), w.failed)
+}
