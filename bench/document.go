@@ -119,7 +119,7 @@ const slowMethod = `
 
 const networkNote = `
 Three members are in network namespaces, with default timeouts. Each host writes five times a second, so 150 s have about
-2250 writes. A write fails after 5 s, and a failed write counts as 5 s in the latencies. [README.md](README.md#on-a-poor-network)
+2250 writes. A write fails after 5 s, and a failed write counts as 5 s in the latencies. [README.md](README.md#a-poor-network)
 has the method. A column "release" is the earlier limpet that the [run](#runs) names. **No real Wi-Fi was measured.**
 `
 
@@ -301,7 +301,7 @@ func (d *document) addNetworkGroup() {
 	if slices.ContainsFunc(rows, hasRelease) {
 		sides = sidesWithRelease
 	}
-	d.add("## On a poor network", networkNote, commonTable(rows, sides, d.rec, false))
+	d.add("## A poor network", networkNote, commonTable(rows, sides, d.rec, false))
 	d.addFolded("Medians and further costs", commonTable(rows, sides, d.rec, true))
 }
 
