@@ -36,7 +36,7 @@ func distant(roundTrip time.Duration) poorlink.Quality {
 func networkRows() []*row {
 	return []*row{
 		pausesRow(), lossRow(2), lossRow(10), roundTripRow(400 * time.Millisecond),
-		cutRow(4*time.Second, 4), cutRow(30*time.Second, 1), prefixRow(),
+		cutRow(4*time.Second, 4), cutRow(30*time.Second, 2), prefixRow(),
 		poorLeaderRow("farleader", "the leader is 100 ms from two members on a LAN", distant(100*time.Millisecond)),
 		poorLeaderRow("lossyleader", "only the leader's link loses 10 %", poorlink.WiFi.WithLoss(0.1)),
 	}
@@ -181,6 +181,7 @@ func roundTripRow(roundTrip time.Duration) *row {
 }
 
 // measureFailover cuts the leader off for good, and measures the time until both others have acknowledged a new write.
+// A failover that does not end is no error, so that the round keeps its other figures.
 func (m *networkRound) measureFailover(ctx context.Context) error {
 	if err := m.moveLeaderFirst(ctx); err != nil {
 		return err
@@ -198,8 +199,14 @@ func (m *networkRound) measureFailover(ctx context.Context) error {
 	var longest time.Duration
 	for _, v := range others {
 		answeredAt, err := w.awaitAnswer(ctx, v, cutAt)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		if err != nil {
-			return fmt.Errorf("failover: %w", err)
+			m.bench.rec.remark(fmt.Sprintf("%s: a failover of %s was given up after %v, which counts as its time.",
+				m.row.name, m.side.name, eventTimeout))
+			longest = eventTimeout
+			break
 		}
 		longest = max(longest, answeredAt.Sub(cutAt))
 	}
