@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync/atomic"
 
 	"limpet/internal/platform"
 )
@@ -28,6 +29,8 @@ type conn struct {
 	raw    net.Conn // without TLS; never changes
 	readAt moment   // when bytes were last read
 	dueAt  moment   // when an answer to the bytes written since then is due; see silence.go
+
+	unanswered atomic.Int64 // the number of these bytes
 
 	sampled platform.Packets // at the last sample
 }

@@ -30,6 +30,9 @@ const (
 	silenceCheck = 250 * time.Millisecond
 	// pingTimeout is the time from step 1 to step 2. Each step also allows for two round trips.
 	pingTimeout = 500 * time.Millisecond
+	// Step 3 waits for a call spareFactor times its lineTime longer. Its bytes may still be flowing, on a link that is
+	// too full for a ping. So a large call, such as a database, ends only by its own deadline.
+	spareFactor = 3
 )
 
 // WatchConnections replaces the connections to a member after an outage, until ctx ends. ping is a method that members
@@ -135,8 +138,8 @@ func (s *connSet) closeOvertaken(id uint64) {
 // isOvertaken reports whether a newer connection works, while c may not.
 func (c *conn) isOvertaken() bool {
 	now, due := c.set.now(), c.dueAt.get()
-	if due > now {
-		return false // its bytes may still be on their way, as those of a database
+	if now < due+spareFactor*lineTime(c.unanswered.Load()) {
+		return false
 	}
 
 	silentAt := c.counters.silentAt.get()
@@ -156,9 +159,15 @@ func (c *conn) isWatched() bool { return c.counters != nil && (c.ownRaft || c.ow
 // noteWrite is called before so many bytes are written. The answer is due when all have passed the slowest link.
 func (c *conn) noteWrite(bytes int) {
 	if c.isWatched() {
-		c.dueAt.set(cmp.Or(c.dueAt.get(), c.set.now()) + time.Duration(bytes)*time.Second/minBytesPerSecond)
+		c.dueAt.set(cmp.Or(c.dueAt.get(), c.set.now()) + lineTime(int64(bytes)))
+		c.unanswered.Add(int64(bytes))
 		wait.Signal(c.set.answerDue)
 	}
+}
+
+// lineTime returns how long so many bytes take at minBytesPerSecond.
+func lineTime(bytes int64) time.Duration {
+	return time.Duration(bytes) * (time.Second / minBytesPerSecond)
 }
 
 // noteRead is called after bytes were read.
@@ -167,6 +176,7 @@ func (c *conn) noteRead() {
 	c.readAt.set(now)
 	if c.isWatched() {
 		c.dueAt.set(0)
+		c.unanswered.Store(0)
 		c.counters.heardAt.set(now)
 	}
 }

@@ -2,9 +2,13 @@ package stories
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 )
 
@@ -101,4 +105,26 @@ func TestOldPrefixEnds(t *testing.T) {
 			s.violation("the members have needed %v for a write", took)
 		}
 	})
+}
+
+// TestSlowLinkInterruptsNoDatabase has a link that is so full that pings are late, and new connections are made.
+func TestSlowLinkInterruptsNoDatabase(t *testing.T) {
+	onShapes(t, func(s *story) {
+		leader, followers := s.roles()
+		behind := followers[0]
+		s.kill(behind)
+		random := rand.NewChaCha8([32]byte{})
+		for i := range 16 {
+			value := make([]byte, 256<<10)
+			_, _ = random.Read(value) // never fails
+			put := &pb.PutRequest{Key: fmt.Append(nil, "large", i), Value: value}
+			membertest.Must(s.t, membertest.ErrorOf(pb.NewKVClient(leader.conn).Put(s.clientsCtx, put)))
+		}
+
+		s.setLines(behind, sim.Line{Delay: 20 * time.Millisecond, BytesPerSecond: 30 << 10})
+		s.start(behind)
+		s.await(4*time.Minute, "a write at "+behind.name, func() bool {
+			return s.do(s.clientsCtx, behind, call{kind: put, key: "k0"}).answered
+		})
+	}, "three")
 }
