@@ -90,6 +90,7 @@ func (e *elector) passOn(ctx context.Context, term uint64, to raft.ServerID) err
 		return err
 	}
 
+	e.passedTerm.Store(term)
 	e.resign(term)
 	return nil
 }

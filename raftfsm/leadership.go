@@ -26,7 +26,9 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 			point.Step(n.cfg.Dir, "note own leadership")
 			n.transport.ResetPeers()
 			if !leads {
-				if led := n.role.leaderTerm.Load(); led == n.raft.CurrentTerm() || led == n.role.resignedTerm.Load() {
+				led := n.role.leaderTerm.Load()
+				hasFailed := led == n.raft.CurrentTerm() || led == n.role.resignedTerm.Load()
+				if hasFailed && led != n.elector.passedTerm.Load() {
 					n.elector.skipElection() // it has lost its quorum, or has made no progress
 				}
 				n.role.leading.Store(false)

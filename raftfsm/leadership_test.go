@@ -230,3 +230,17 @@ func TestHandOverFailsNoWrite(t *testing.T) {
 		}
 	})
 }
+
+// TestNoRestAfterAPlannedHandOver matters if the successor cannot store its vote. Its predecessor may be the only
+// member that can lead then.
+func TestNoRestAfterAPlannedHandOver(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		old, successor := c.leaderAndFollower()
+		c.handOverTo(successor)
+		if old.elector.restsUntil.Load() != nil {
+			t.Error("the former leader skips an election")
+		}
+	})
+}
