@@ -13,11 +13,11 @@ import (
 )
 
 // A leader behind a poor link hands over as one with a slow disk does: if another voter was much faster three times in
-// a row. What counts is the quorum time of a voter, the mean round trip to the slowest board that it needs for a quorum.
-// All voters measure that in the same way, and it does not depend on which one leads. So each move lowers it.
+// a row. What counts is the quorum time of a voter, the mean round trip to the slowest board that it needs for a
+// quorum. All voters measure that in the same way, and it does not depend on which one leads. So each move lowers it.
 const (
-	// A voter is much faster if the leader's quorum time is linkGainFactor times its own, and minLinkGain longer. With a
-	// factor of 2, equal links that lose a tenth of their packets would move the leader by chance every few days.
+	// A voter is much faster if the leader's quorum time is linkGainFactor times its own, and minLinkGain longer. With
+	// a factor of 2, equal links that lose a tenth of their packets would move the leader by chance every few days.
 	linkGainFactor = 3
 	minLinkGain    = 20 * time.Millisecond
 
@@ -94,7 +94,7 @@ func (e *elector) compareQuorumTimes() (ours time.Duration, faster map[raft.Serv
 	var wg sync.WaitGroup
 	for i, id := range voters {
 		// Owner: this call; ends with the answer, or with the timeout of the transport.
-		wg.Go(func() { theirs[i] = n.transport.AskQuorumTime(n.ctx, id) })
+		wg.Go(func() { theirs[i] = n.transport.AskQuorumTime(n.ctx, id, n.logs.MedianWriteTime()) })
 	}
 	ours = e.measureQuorumTime()
 	wg.Wait()
@@ -113,15 +113,18 @@ func (e *elector) compareQuorumTimes() (ours time.Duration, faster map[raft.Serv
 	return ours, faster
 }
 
-// offerQuorumTime implements transport.Config.QuorumTime. A member with a slow disk would soon hand over again.
-func (e *elector) offerQuorumTime() time.Duration {
+// offerQuorumTime implements transport.Config.QuorumTime. Each commit waits for the leader's disk, so it adds by how
+// much this member's is slower. A member with a slow disk would soon hand over again.
+func (e *elector) offerQuorumTime(leaderWrite time.Duration) time.Duration {
 	n := e.node
 	movedAt := e.movedAt.Load()
 	isResting := movedAt != nil && time.Since(*movedAt) < restAfterMove
-	if isResting || !e.works() || !n.role.isVoter() || n.logs.SlowWriteTime() >= n.cfg.hangTime() {
+	if isResting || !e.works() || !n.role.isVoter() || n.logs.SlowWriteTime() >= n.cfg.ElectionTimeout/2 {
 		return 0
 	}
-	return e.measureQuorumTime()
+
+	slowerBy := max(n.logs.MedianWriteTime()-leaderWrite, 0)
+	return e.measureQuorumTime() + slowerBy
 }
 
 // measureQuorumTime pings all other voters with data at the same time.

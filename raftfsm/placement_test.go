@@ -54,18 +54,40 @@ func TestLeaderThatFillsItsLinkStays(t *testing.T) {
 	})
 }
 
-func TestDistantLeaderAvoidsASlowDisk(t *testing.T) {
+func TestDistantLeaderAvoidsASlowerDisk(t *testing.T) {
 	withDistantLeader(t, func(t *testing.T, c *cluster, leader *peerMember) {
 		slow, fast := c.others(leader)[0], c.others(leader)[1]
-		c.network.SetLine(leader.host, fast.host, sim.Line{Delay: time.Second / 10}) // so slow has the best links
-		slow.setSyncTime(SlowSync)
+		slow.setSyncTime(100 * time.Millisecond)
 		for range 5 {
+			leader.put("k", "v")
+			time.Sleep(time.Second)
+		}
+		fast.elector.movedAt.Store(new(time.Now()))
+
+		term := leader.Term()
+		time.Sleep(moveTime)
+		leader.wantToLead(term)
+
+		fast.elector.movedAt.Store(nil)
+		time.Sleep(moveTime)
+		if got := c.leader(); got != fast {
+			t.Errorf("member %d leads, want %d; %d has the slower disk", got.id, fast.id, slow.id)
+		}
+	})
+}
+
+func TestDistantLeaderMovesAmongEqualCards(t *testing.T) {
+	withDistantLeader(t, func(t *testing.T, c *cluster, leader *peerMember) {
+		for _, p := range c.members {
+			p.setSyncTime(260 * time.Millisecond)
+		}
+		for range 10 {
 			leader.put("k", "v")
 		}
 
 		time.Sleep(moveTime)
-		if got := c.leader(); got != fast {
-			t.Errorf("member %d leads, want %d; %d has the slow disk", got.id, fast.id, slow.id)
+		if c.leader() == leader {
+			t.Error("the distant member still leads")
 		}
 	})
 }

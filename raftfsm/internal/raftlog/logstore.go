@@ -335,6 +335,22 @@ func (l *Log) SlowWriteTime() time.Duration {
 	return max(time.Duration(second), l.CurrentWriteTime())
 }
 
+// MedianWriteTime returns the median duration of the newest writes; 0 if there was none.
+func (l *Log) MedianWriteTime() time.Duration {
+	var times []time.Duration
+	for i := range l.writeTimes {
+		if took := l.writeTimes[i].Load(); took > 0 {
+			times = append(times, time.Duration(took))
+		}
+	}
+	if len(times) == 0 {
+		return 0
+	}
+
+	slices.Sort(times)
+	return times[len(times)/2]
+}
+
 // NewestWriteTime returns the duration of the newest write.
 func (l *Log) NewestWriteTime() time.Duration {
 	return time.Duration(l.writeTimes[l.writeCount.Load()%writeTimesKept].Load())

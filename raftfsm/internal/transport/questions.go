@@ -24,7 +24,7 @@ import (
 type Question struct {
 	Kind QuestionKind
 	// Stalled is for how long the leader has made no progress; 0 if the leader is to stay. An ordinary heartbeat has
-	// the time that the newest entries may take on the line.
+	// the time that the newest entries may take on the line, and quorumTime the time of a write of the leader.
 	Stalled time.Duration
 	Term    uint64 // of a Candidacy
 }
@@ -102,12 +102,12 @@ func (t *Transport) Ask(id raft.ServerID, q Question) bool {
 }
 
 // AskQuorumTime returns the result of Config.QuorumTime at a member; 0 if it gives none, or ctx ends.
-func (t *Transport) AskQuorumTime(ctx context.Context, id raft.ServerID) time.Duration {
+func (t *Transport) AskQuorumTime(ctx context.Context, id raft.ServerID, ownWrite time.Duration) time.Duration {
 	result := make(chan time.Duration, 1)
 	// Owner: the transport below; ends with the answer, or with its timeout.
 	go func() {
 		defer close(result)
-		resp, err := t.send(id, Question{Kind: quorumTime})
+		resp, err := t.send(id, Question{Kind: quorumTime, Stalled: ownWrite})
 		if err == nil && resp.Term == 0 { // else it has refused a heartbeat
 			result <- time.Duration(resp.LastLog)
 		}
@@ -143,7 +143,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 		t.behind.Excuse(q.Stalled)
 		return false
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
-		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime())}, nil)
+		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)
 	case q.Kind <= Candidacy && t.cfg.Answer(raft.ServerID(req.ID), q):
 		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
 	default:

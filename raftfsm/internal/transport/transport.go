@@ -43,7 +43,7 @@ type Config struct {
 	// Answer returns this member's answer to the Ask of another one.
 	Answer func(from raft.ServerID, q Question) bool
 	// QuorumTime returns this member's answer to AskQuorumTime. It may take some seconds.
-	QuorumTime func() time.Duration
+	QuorumTime func(leaderWrite time.Duration) time.Duration
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
