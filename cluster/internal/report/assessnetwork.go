@@ -21,7 +21,7 @@ const (
 	lossyPercent     = 1
 	manyLossySamples = 4
 	manyPauses       = 3
-	// manyLostLeaderships is a warning. manyNewLeaders is a note, and is more than a rolling upgrade of three members has.
+	// manyLostLeaderships is a warning. manyNewLeaders is a note, and more than an upgrade of three members causes.
 	manyLostLeaderships = 3
 	manyNewLeaders      = 5
 )
