@@ -57,6 +57,8 @@ func TestWritesAreBounded(t *testing.T) {
 		if writes < 10 || writes > 16 {
 			t.Errorf("got %d writes in an hour, want 10 and one for every ten minutes", writes)
 		}
+
+		l.Add(Contact, true, "the last one") // a write may have been due just at the end of the hour
 		time.Sleep(11 * time.Minute)
 		if !wasWritten(path) {
 			t.Error("the last events were not written")
