@@ -216,6 +216,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		silent             = "↓ time without writes after SIGSTOP of the leader, 3 members (ms)"
 		slowCards          = "↓ syncs of 200 ms, idle: failover after SIGSTOP of the leader (s)"
 		stall              = "↓ longest time without a renewal (one every 2 s), card stalled at the leader"
+		outage             = "↓ a host is cut off for 4 s: first write afterwards, median (s)"
 	)
 	cell := func(row string, column int) string { return lastCell(string(results), row, column) }
 	idle := func(column int) []string {
@@ -235,6 +236,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		{cell(silent, 0), cell(silent, 1), "–"},
 		{cell(slowCards, 0), cell(slowCards, 1), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},
+		{cell(outage, 0), cell(outage, 2), "–"},
 	}
 	_, table, _ := strings.Cut(strings.ReplaceAll(string(readme), "**", ""), "---:|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
