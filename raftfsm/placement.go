@@ -39,7 +39,8 @@ func (e *elector) leadWithGoodLink() {
 	wins := make(map[raft.ServerID]int) // in a row
 	for pause := comparePause; wait.Tick(n.ctx.Done(), pause); {
 		pause = comparePause
-		if !e.hasSlowHeartbeats() {
+		isSuspected := len(wins) > 0 || e.hasSlowHeartbeats() // on a lossy link, a few heartbeats may all be fast
+		if !n.Leading() || !isSuspected {
 			clear(wins)
 			continue
 		}
