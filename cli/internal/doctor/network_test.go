@@ -46,9 +46,9 @@ func TestLossyLinkIsANote(t *testing.T) {
 func TestPausesAreANote(t *testing.T) {
 	onThreeMembers(t, func(t *testing.T, network *sim.Network, members []*membertest.Member) {
 		leader, follower := leaderAndFollower(members)
-		for range 5 {
+		for range 40 { // a member notices a pause of this length only if its next check comes early enough
 			network.Pause(follower.Host, 750*time.Millisecond)
-			time.Sleep(10 * time.Second)
+			time.Sleep(2070 * time.Millisecond)
 		}
 		await(t, leader, healthy, "note [poor-link]", "has paused", "!has lost")
 	})
