@@ -75,6 +75,21 @@ func mountDevice(dir string, layout diskLayout) (*device, error) {
 	return d, nil
 }
 
+// mountMemoryDisk mounts an ext4 image that is in memory. On a shared disk, a sync would also wait for those of other
+// members and rows. Directly on tmpfs, etcd would need 0.1 s of CPU to preallocate its log.
+func mountMemoryDisk() (dir string, remove func() error, err error) {
+	parent, err := os.MkdirTemp("/dev/shm", "limpet-bench-")
+	if err != nil {
+		return "", nil, err
+	}
+
+	disk, err := mountDevice(filepath.Join(parent, "disk"), diskLayout{})
+	if err != nil {
+		return "", nil, errors.Join(err, os.RemoveAll(parent))
+	}
+	return disk.dir, func() error { return errors.Join(disk.close(), os.RemoveAll(parent)) }, nil
+}
+
 // disks are the devices of the members of a cluster, one for each. It is empty if this program is not root.
 type disks []*device
 

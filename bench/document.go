@@ -123,6 +123,12 @@ Three members are in network namespaces, with default timeouts. Each host writes
 has the method. A column "release" is the earlier limpet that the [run](#runs) names. **No real Wi-Fi was measured.**
 `
 
+const waitNote = `
+On a card or a VPN, a request mostly waits. The limit is the number of round trips or syncs that every store must wait
+for. Figures are medians, unless the row says otherwise. [README.md](README.md#round-trips-and-syncs) has the method.
+A column "release" is the earlier limpet that the [run](#runs) names. **No real card or VPN was measured.**
+`
+
 const restoreNote = `limpet restores its continuous backup from a folder.
 litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
@@ -225,7 +231,8 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addGroup("One member", "single")
 	d.addGroup("Three members", "x3")
 	d.addSlowGroup()
-	d.addNetworkGroup()
+	d.addWithRelease("network", "A poor network", networkNote, "Medians and further costs")
+	d.addWithRelease("wait", "Round trips and syncs", waitNote, "Syncs and further costs")
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)
@@ -288,10 +295,10 @@ func (d *document) addSlowGroup() {
 	d.add(slowMethod)
 }
 
-// addNetworkGroup appends the section of the group network, if one of its rows has figures. The release has a column
-// if it was measured.
-func (d *document) addNetworkGroup() {
-	rows := d.group("network")
+// addWithRelease appends the section of a group, if one of its rows has figures. The release has a column if it was
+// measured.
+func (d *document) addWithRelease(group, title, note, secondaryTitle string) {
+	rows := d.group(group)
 	if !slices.ContainsFunc(rows, d.rec.hasFigures) {
 		return
 	}
@@ -301,8 +308,8 @@ func (d *document) addNetworkGroup() {
 	if slices.ContainsFunc(rows, hasRelease) {
 		sides = sidesWithRelease
 	}
-	d.add("## A poor network", networkNote, commonTable(rows, sides, d.rec, false))
-	d.addFolded("Medians and further costs", commonTable(rows, sides, d.rec, true))
+	d.add("## "+title, note, commonTable(rows, sides, d.rec, false))
+	d.addFolded(secondaryTitle, commonTable(rows, sides, d.rec, true))
 }
 
 func (d *document) addSeries(r *row) {

@@ -43,15 +43,16 @@ type networkCluster struct {
 	dir     string // has the data of all members
 }
 
-// newNetworkCluster makes the hosts for one round of a row, and starts no member. The round is the seed of the network,
-// so all sides get the same pauses. The caller must call close on the result.
-func (b *bench) newNetworkCluster(r *row, s *side, round int, addresses subnet) (*networkCluster, error) {
+// newNetworkCluster makes the hosts for one round of a row, and starts no member. The data will be in parent. The round
+// is the seed of the network, so all sides get the same pauses. The caller must call close on the result.
+func (b *bench) newNetworkCluster(parent string, r *row, s *side, round int,
+	addresses subnet) (*networkCluster, error) {
 	name := fmt.Sprintf("%s-%s-%d", r.name, s.name, round+1)
 	c := &networkCluster{
 		cluster: &cluster{side: s.withPeerTLS(addresses)},
 		network: poorlink.New(uint64(round)),
 		ports:   map[*netns.Namespace]*poorlink.Port{},
-		dir:     filepath.Join(b.workDir, name),
+		dir:     filepath.Join(parent, name),
 	}
 	logDir := c.dir
 	if b.config.logDir != "" {

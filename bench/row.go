@@ -19,6 +19,8 @@ type metric struct {
 	isCost    bool // less is better; marked with ↓
 	charted   bool // shown in the overview chart
 	secondary bool // shown in the second table
+
+	limit float64 // the best value that the delays of the row allow; 0 means that none is known
 }
 
 // sample holds the figures of one row, one round and one side, by metric id.
@@ -41,6 +43,7 @@ type row struct {
 	isFair       bool // faircard slows its cards down, instead of a control group
 	hasAPIServer bool // so the store requires client certificates
 	allSlow      bool // it measures the availability of a cluster whose disks are all slow
+	countsWaits  bool // it compares latencies with the round trips and syncs that they must include
 
 	// batch is the same for rows that need a quiet machine, but mostly wait. They run at the same time.
 	batch string
@@ -59,6 +62,9 @@ func (r *row) addCosts(setup string, metrics ...metric) {
 // isOnNetwork reports whether the row's members are on a poor network.
 func (r *row) isOnNetwork() bool { return r.batch == "network" }
 
+// isSlowed reports whether the row makes the disks or the network slower than they are.
+func (r *row) isSlowed() bool { return r.onCard || r.isOnNetwork() || r.countsWaits }
+
 // neededSides returns the sides that the row compares.
 func (r *row) neededSides() []string {
 	if r.sides == nil {
@@ -70,7 +76,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), networkRows(), []*row{restoreRow()}, seriesRows())
+		syncRows(), pullRows(), networkRows(), waitRows(), []*row{restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
@@ -114,14 +120,15 @@ var kineRows = []string{"put1", "put200", "get200", "list"}
 
 // rowGroups are the names for groups of rows on the command line.
 var rowGroups = map[string]func(*row) bool{
-	"single": func(r *row) bool { return r.members <= 1 && r.series == nil && r.tables == nil && !r.onCard },
+	"single": func(r *row) bool { return r.members <= 1 && r.series == nil && r.tables == nil && !r.isSlowed() },
 	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer && !r.allSlow },
 	"slow":   func(r *row) bool { return r.allSlow },
 	"sync":   func(r *row) bool { return r.batch == "sync" },
 	"api":    func(r *row) bool { return r.hasAPIServer },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
-	"x3":     func(r *row) bool { return r.members == threeMembers && !r.onCard && !r.isOnNetwork() },
+	"x3":     func(r *row) bool { return r.members == threeMembers && !r.isSlowed() },
+	"wait":   func(r *row) bool { return r.countsWaits },
 
 	"network": (*row).isOnNetwork,
 }

@@ -78,7 +78,7 @@ func (n networkSetup) row() *row {
 }
 
 func (n networkSetup) measureRound(ctx context.Context, b *bench, r *row, s *side, round int) (_ sample, err error) {
-	c, err := b.newNetworkCluster(r, s, round, cmp.Or(n.addresses, ipv4Subnet))
+	c, err := b.newNetworkCluster(b.workDir, r, s, round, cmp.Or(n.addresses, ipv4Subnet))
 	if err != nil {
 		return nil, err
 	}

@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"time"
 )
@@ -56,21 +54,14 @@ func (b *bench) runSyncRow(ctx context.Context, r *row, delay time.Duration, loa
 		return err
 	}
 
-	// The data is on an ext4 image in memory. On a shared disk, a sync would also wait for those of the other rows.
-	// Directly on tmpfs, etcd would need 0.1 s of CPU to preallocate its log.
-	dir, err := os.MkdirTemp("/dev/shm", "limpet-bench-")
+	dir, remove, err := mountMemoryDisk()
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	disk, err := mountDevice(filepath.Join(dir, "disk"), diskLayout{})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, disk.close()) }()
+	defer func() { err = errors.Join(err, remove()) }()
 
 	return b.runRounds(ctx, r, func(ctx context.Context, s *side, _ int) (sample, error) {
-		round := &syncRound{bench: b, row: r, side: s.withSlowSyncs(delay), load: load, dir: disk.dir, got: sample{}}
+		round := &syncRound{bench: b, row: r, side: s.withSlowSyncs(delay), load: load, dir: dir, got: sample{}}
 		for _, members := range []int{1, threeMembers} {
 			if err := round.measure(ctx, members); err != nil {
 				return nil, fmt.Errorf("cluster of %d: %w", members, err)

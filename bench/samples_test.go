@@ -130,7 +130,7 @@ func TestChartsAreValidAndShown(t *testing.T) {
 }
 
 func TestEveryRowHasItsLimit(t *testing.T) {
-	rows := slices.DeleteFunc(allRows(), func(r *row) bool { return r.onCard || r.isOnNetwork() })
+	rows := slices.DeleteFunc(allRows(), (*row).isSlowed)
 	for _, r := range rows {
 		if text := limits[r.name]; !strings.HasSuffix(text, ".") || strings.Contains(text, ". ") {
 			t.Errorf("limit of %s: got %q, want one sentence", r.name, text)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -24,16 +25,25 @@ func commonTable(rows []*row, sides []string, rec *recorder, secondary bool) str
 	return ratioTable(metrics, sides, "etcd", rec)
 }
 
-// ratioTable returns the figures of all sides, and the ratio of limpet's to those of the side base. It is empty if
-// there are no metrics.
+// ratioTable returns the figures of all sides, and the ratio of limpet's to those of the side base. If a metric has a
+// limit, the limits are a further column. The table is empty if there are no metrics.
 func ratioTable(metrics []metric, sides []string, base string, rec *recorder) string {
 	if len(metrics) == 0 {
 		return ""
 	}
-	head := append([]string{"row"}, sides...)
-	t := [][]string{append(head, "limpet/"+base)}
+
+	hasLimits := slices.ContainsFunc(metrics, func(m metric) bool { return m.limit > 0 })
+	head := []string{"row"}
+	if hasLimits {
+		head = append(head, "limit")
+	}
+
+	t := [][]string{slices.Concat(head, sides, []string{"limpet/" + base})}
 	for _, m := range metrics {
 		line := []string{label(m)}
+		if hasLimits {
+			line = append(line, formatLimit(m.limit))
+		}
 		for _, s := range sides {
 			line = append(line, formatValues(rec.values[cell{m.id, s}]))
 		}
@@ -52,6 +62,13 @@ func label(m metric) string {
 		return text + " (1/s)"
 	}
 	return fmt.Sprintf("%s (%s)", text, m.unit)
+}
+
+func formatLimit(limit float64) string {
+	if limit == 0 {
+		return noValue
+	}
+	return fmt.Sprint(limit)
 }
 
 // formatValues returns the median and the range of values.

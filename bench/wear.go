@@ -25,7 +25,7 @@ var wearSeries = regexp.MustCompile(`(?m)^limpet_wear_(bytes|syncs)_total\{layer
 func readWear(ctx context.Context, addresses ...string) (wearCounts, error) {
 	counts := wearCounts{}
 	for _, address := range addresses {
-		text, err := readMetrics(ctx, address)
+		text, err := readMetrics(ctx, http.DefaultClient, address)
 		if err != nil {
 			return nil, err
 		}
@@ -49,13 +49,13 @@ func readWear(ctx context.Context, addresses ...string) (wearCounts, error) {
 	return counts, nil
 }
 
-func readMetrics(ctx context.Context, address string) (string, error) {
+func readMetrics(ctx context.Context, client *http.Client, address string) (string, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
 	if err != nil {
 		return "", err
 	}
 	req.Close = true
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := client.Do(req)
 	if err != nil {
 		return "", err
 	}
