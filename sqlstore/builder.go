@@ -35,8 +35,9 @@ type Builder struct {
 	lastID    ID
 	finished  bool // Finish has succeeded, and Publish was not called yet
 
-	file  *os.File // for paced; SQLite writes through its own descriptor
-	paced *fileutil.PacedWriter
+	file *os.File                // for pacing; SQLite writes through its own descriptor
+	grew func(bytes int64) error // paces the file
+	size int64                   // the sum of the bytes that grew has got
 }
 
 // Build starts a database that will be at path, where no file may exist. It removes what an
@@ -71,7 +72,7 @@ func (b *Builder) open(checksums bool) error {
 	}
 
 	b.file = f
-	b.paced = fileutil.Paced(f)
+	b.grew = fileutil.Paced(f).Wrote
 	c.db.Buffer()
 	b.writeConn, err = createTables(c, checksums)
 	b.conn = c
@@ -92,12 +93,20 @@ func (b *Builder) insertOne(r *Row, unixMilli int64) error {
 	return b.pace(b.writeConn.insertOne(r, unixMilli))
 }
 
-// pace takes the result of a statement. Unless that is an error, it paces the pages that SQLite has written.
+// pace takes the result of a statement. Unless that is an error, it paces the growth of the file. A replay of
+// compactions writes the same pages again and again. These stay in the page cache until the commit.
 func (b *Builder) pace(err error) error {
+	if err != nil || b.conn.db.DatabaseBytesWritten() == 0 {
+		return err
+	}
+
+	info, err := b.file.Stat()
 	if err != nil {
 		return err
 	}
-	return b.paced.Wrote(b.conn.db.DatabaseBytesWritten())
+	added := info.Size() - b.size
+	b.size = info.Size()
+	return b.grew(added)
 }
 
 func (b *Builder) insertStored(r *storedRow) error { return b.insertOne(&r.Row, r.time) }
@@ -168,6 +177,11 @@ func (b *Builder) commitAt(at position) error {
 	at.rowsSum, at.recordsSum = b.at.rowsSum, b.at.recordsSum
 	b.at = at
 	if err := b.putPosition(); err != nil {
+		return err
+	}
+
+	// A second pass sends the pages that were written again. The sync of the commit would queue them all at once.
+	if err := fileutil.Paced(b.file).Wrote(b.size); err != nil {
 		return err
 	}
 	if err := b.conn.exec("COMMIT"); err != nil {

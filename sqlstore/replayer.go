@@ -96,7 +96,7 @@ func (r *Replayer) compact(floor int64) error {
 		var rows []ID
 		rows, end = r.index.lowestCompacted(&unshared, r.floor)
 		for _, id := range rows {
-			if err := r.b.pace(r.b.removeRow(id)); err != nil {
+			if err := r.b.removeRow(id); err != nil {
 				return err
 			}
 		}

@@ -17,18 +17,22 @@ const (
 	maxPiece  = 2 << 20
 )
 
+// send is a variable for tests.
+var send = platform.Send
+
 // PacedWriter sends a new, large file to its disk while the file is written, one piece at a time. Otherwise a sync or
 // the kernel would queue the whole file at once, and on a card each write of a member would wait for seconds behind it.
 //
 // It makes nothing durable. After an error, the caller must discard the file: a later sync would not repeat the error.
 // Do not use it for a file with durable content, since f2fs moves the blocks that it sends.
 type PacedWriter struct {
-	file     *os.File
-	written  int64
-	sent     int64 // a multiple of minPiece, so that no page is sent twice
-	piece    int64
-	sentAt   time.Time
-	isRemote bool // a network file system would need a round trip for each piece, and has no member
+	file      *os.File
+	written   int64
+	sent      int64 // a multiple of minPiece, so that no page is sent twice
+	lastPiece int64 // where the piece that was sent last begins
+	piece     int64
+	sentAt    time.Time
+	isRemote  bool // a network file system would need a round trip for each piece, and has no member
 }
 
 // Paced returns the writer for an empty file.
@@ -59,8 +63,12 @@ func (p *PacedWriter) Wrote(bytes int64) error {
 	}
 
 	for p.written >= p.sent+p.piece && !p.isRemote {
+		// The range includes the last piece, so that the call waits for it. Earlier pages are left out: a library may
+		// write them again and again.
+		from := p.lastPiece
+		p.lastPiece = p.sent
 		p.sent += p.piece
-		if err := platform.SendUpTo(p.file, p.sent); err != nil {
+		if err := send(p.file, from, p.sent-from); err != nil {
 			return err
 		}
 

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+
+	"limpet/internal/platform"
 )
 
 func createFile(t testing.TB) *os.File {
@@ -41,6 +43,28 @@ func TestPacedWriterKeepsUp(t *testing.T) {
 
 	if got, err := os.ReadFile(f.Name()); !bytes.Equal(got, want) {
 		t.Errorf("the file differs: it has %d bytes (%v), want %d", len(got), err, len(want))
+	}
+}
+
+// A library may have changed earlier pages, and would change them again after they were sent.
+func TestPacedWriterSendsNoPageMoreThanTwice(t *testing.T) {
+	sends := make([]int, 100) // for each minPiece of the file
+	send = func(_ *os.File, offset, size int64) error {
+		for at := offset; at < offset+size; at += minPiece {
+			sends[at/minPiece]++
+		}
+		return nil
+	}
+	t.Cleanup(func() { send = platform.Send })
+
+	p := Paced(createFile(t))
+	if err := p.Wrote(int64(len(sends)) * minPiece); err != nil {
+		t.Fatal(err)
+	}
+	for i, n := range sends[:p.sent/minPiece] {
+		if n < 1 || n > 2 {
+			t.Fatalf("the bytes at %d were sent %d times, want once or twice", i*minPiece, n)
+		}
 	}
 }
 

@@ -39,8 +39,8 @@ func SyncFileSystem(f *os.File) error {
 // WriteBack does nothing. The next sync writes the pages.
 func WriteBack(*os.File, int64, int64) error { return nil }
 
-// SendUpTo does nothing, as WriteBack.
-func SendUpTo(*os.File, int64) error { return nil }
+// Send does nothing, as WriteBack.
+func Send(*os.File, int64, int64) error { return nil }
 
 // DropCache does nothing, so a check may read the cache instead of the disk.
 func DropCache(*os.File, int64, int64) {}

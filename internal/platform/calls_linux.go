@@ -44,9 +44,9 @@ func WriteBack(f *os.File, offset, size int64) error {
 	return syncRange(f, offset, size, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
 }
 
-// SendUpTo is WriteBack for the beginning of f, except that it waits only for what was sent before.
-func SendUpTo(f *os.File, end int64) error {
-	return syncRange(f, 0, end, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
+// Send is WriteBack, except that it waits only for what was sent before.
+func Send(f *os.File, offset, size int64) error {
+	return syncRange(f, offset, size, unix.SYNC_FILE_RANGE_WAIT_BEFORE|unix.SYNC_FILE_RANGE_WRITE)
 }
 
 func syncRange(f *os.File, offset, size int64, flags int) error {

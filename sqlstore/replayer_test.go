@@ -1,0 +1,52 @@
+package sqlstore
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"limpet/internal/testbed/sim"
+)
+
+// A replay of compactions writes the same pages again and again. If these writes were paced, each would reach the disk.
+func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
+	const keys, compactions = 500, 10
+	path := filepath.Join(sim.TempDir(t), "limpet.db")
+	r, err := Replay(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Discard()
+
+	var paced int64
+	r.b.grew = func(bytes int64) error {
+		paced += bytes
+		return nil
+	}
+
+	rev := int64(Initial)
+	for version := range int64(compactions) {
+		var updates []Update
+		for key := range int64(keys) {
+			rev++
+			row := Row{ID: MakeID(rev, 0), Create: Initial + 1 + key, Version: version + 1,
+				Key: fmt.Sprint(key), Value: make([]byte, 3000)}
+			updates = append(updates, Update{Kind: UpdateRow, Row: row})
+		}
+		if err := r.ApplyAll(append(updates, Update{Kind: UpdateFloor, Floor: rev})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := r.Finish(rev); err != nil {
+		t.Fatal(err)
+	}
+
+	info, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if size := info.Size(); paced > size || paced < size/2 {
+		t.Errorf("%d bytes were paced for a file of %d, want about its size", paced, size)
+	}
+}
