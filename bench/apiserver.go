@@ -90,11 +90,15 @@ func (a *apiServer) apply(ctx context.Context, o kubeObject) error {
 }
 
 func (a *apiServer) send(ctx context.Context, method, path string, body []byte) error {
+	return a.sendAs(ctx, method, path, "application/apply-patch+yaml", body)
+}
+
+func (a *apiServer) sendAs(ctx context.Context, method, path, contentType string, body []byte) error {
 	request, err := http.NewRequestWithContext(ctx, method, "https://"+a.address()+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
-	request.Header.Set("Content-Type", "application/apply-patch+yaml")
+	request.Header.Set("Content-Type", contentType)
 	response, err := a.client.Do(request)
 	if err != nil {
 		return err

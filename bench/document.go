@@ -129,6 +129,11 @@ for. Figures are medians, unless the row says otherwise. [README.md](README.md#r
 A column "release" is the earlier limpet that the [run](#runs) names. **No real card or VPN was measured.**
 `
 
+const largeNote = `
+One real kube-apiserver writes about 130 small objects a second, so few of them share a sync. The figures are sums over
+the members. [README.md](README.md#a-large-cluster) has the method.
+`
+
 const restoreNote = `limpet restores its continuous backup from a folder.
 litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
@@ -233,6 +238,7 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addSlowGroup()
 	d.addWithRelease("network", "A poor network", networkNote, "Medians and further costs")
 	d.addWithRelease("wait", "Round trips and syncs", waitNote, "Syncs and further costs")
+	d.addWithRelease("large", "A large cluster", largeNote, "Further costs")
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)

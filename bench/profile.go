@@ -32,7 +32,13 @@ func (b *bench) saveHeapProfile(c *cluster, name string) error {
 
 func saveProfile(v *server, query, path string, window time.Duration) (err error) {
 	client := http.Client{Timeout: window + answerTimeout}
-	resp, err := client.Get(fmt.Sprintf("http://%s/debug/pprof/%s", v.address(), query))
+	scheme := "http"
+	if v.side.tls != nil {
+		scheme = "https"
+		client.Transport = &http.Transport{TLSClientConfig: v.side.tls.Clone(), DisableKeepAlives: true}
+	}
+
+	resp, err := client.Get(fmt.Sprintf("%s://%s/debug/pprof/%s", scheme, v.address(), query))
 	if err != nil {
 		return fmt.Errorf("profile: %w", err)
 	}

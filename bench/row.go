@@ -76,7 +76,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), networkRows(), waitRows(), []*row{restoreRow()}, seriesRows())
+		syncRows(), pullRows(), networkRows(), waitRows(), []*row{largeRow(), restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
@@ -124,10 +124,11 @@ var rowGroups = map[string]func(*row) bool{
 	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer && !r.allSlow },
 	"slow":   func(r *row) bool { return r.allSlow },
 	"sync":   func(r *row) bool { return r.batch == "sync" },
-	"api":    func(r *row) bool { return r.hasAPIServer },
+	"api":    func(r *row) bool { return r.hasAPIServer && r.onCard },
+	"large":  func(r *row) bool { return r.hasAPIServer && !r.onCard },
 	"series": func(r *row) bool { return r.series != nil },
 	"kine":   func(r *row) bool { return slices.Contains(kineRows, r.name) },
-	"x3":     func(r *row) bool { return r.members == threeMembers && !r.isSlowed() },
+	"x3":     func(r *row) bool { return r.members == threeMembers && !r.isSlowed() && !r.hasAPIServer },
 	"wait":   func(r *row) bool { return r.countsWaits },
 
 	"network": (*row).isOnNetwork,

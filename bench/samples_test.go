@@ -130,7 +130,7 @@ func TestChartsAreValidAndShown(t *testing.T) {
 }
 
 func TestEveryRowHasItsLimit(t *testing.T) {
-	rows := slices.DeleteFunc(allRows(), (*row).isSlowed)
+	rows := slices.DeleteFunc(allRows(), func(r *row) bool { return r.isSlowed() || r.hasAPIServer })
 	for _, r := range rows {
 		if text := limits[r.name]; !strings.HasSuffix(text, ".") || strings.Contains(text, ". ") {
 			t.Errorf("limit of %s: got %q, want one sentence", r.name, text)

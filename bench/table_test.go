@@ -108,7 +108,7 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const ownTables = 2 // idle and restore
+	const ownTables = 3 // idle, large and restore
 	others := ownTables + len(seriesRows()) + len(cardRows()) + len(kubeRows()) + len(syncRows()) + len(pullRows())
 	others += len(networkRows()) + len(waitRows())
 	if len(single) == 0 || len(three) == 0 || others+len(single)+len(three) != len(allRows()) {

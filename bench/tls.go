@@ -52,13 +52,16 @@ func writeCertificate(dir string) (*certificate, error) {
 	return c, errors.Join(os.WriteFile(c.certFile, certPEM, 0o600), os.WriteFile(c.keyFile, keyPEM, 0o600))
 }
 
-// withTLS returns a side whose client port requires TLS with client certificates. That side cannot be
+// withTLS returns a side whose client port requires TLS with client certificates. Only limpet can then be
 // profiled. If cert is nil, withTLS returns s.
 func (s *side) withTLS(cert *certificate) *side {
 	if cert == nil {
 		return s
 	}
 	secured := &side{name: s.name, bin: s.bin, kubernetesOnly: s.kubernetesOnly, tls: cert.client, cert: cert}
+	if s.isLimpet() {
+		secured.pprofArgs = s.pprofArgs
+	}
 	secured.args = func(c serverConfig) []string {
 		args := s.args(c)
 		if s.kubernetesOnly {
@@ -68,10 +71,11 @@ func (s *side) withTLS(cert *certificate) *side {
 		for i, arg := range args {
 			args[i] = strings.Replace(arg, "-client-urls=http:", "-client-urls=https:", 1)
 		}
+		if !s.isLimpet() { // If HTTP shares a TLS port, etcd serves gRPC through net/http, which is slower.
+			args = append(args, "--listen-client-http-urls=https://127.0.0.1:0")
+		}
 		return append(args, "--cert-file="+cert.certFile, "--key-file="+cert.keyFile,
-			"--trusted-ca-file="+cert.certFile, "--client-cert-auth",
-			// If HTTP shares a TLS port, etcd serves gRPC through net/http, which is slower.
-			"--listen-client-http-urls=https://127.0.0.1:0")
+			"--trusted-ca-file="+cert.certFile, "--client-cert-auth")
 	}
 	return secured
 }
