@@ -19,6 +19,7 @@ type metric struct {
 	isCost    bool // less is better; marked with ↓
 	charted   bool // shown in the overview chart
 	secondary bool // shown in the second table
+	unranked  bool // neither more nor less is better by itself
 
 	limit float64 // the best value that the delays of the row allow; 0 means that none is known
 }

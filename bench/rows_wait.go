@@ -75,8 +75,9 @@ func (r *row) addCases(setup string, cases []waitCase) {
 	for _, c := range cases {
 		r.addCosts(setup, c.metric)
 		if !c.load.readsAtRandom {
-			title := "syncs of one log, " + c.title
-			r.addCosts(setup, metric{id: c.id + ".syncs", title: title, unit: "/s", secondary: true})
+			// A store that answers sooner gets more writes from the same clients, so it may sync more often.
+			r.metrics = append(r.metrics, metric{id: r.name + "." + c.id + ".syncs",
+				title: setup + ": syncs of one log, " + c.title, unit: "/s", secondary: true, unranked: true})
 		}
 	}
 }

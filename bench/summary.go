@@ -63,7 +63,7 @@ func winsOfOthers(rows []*row, rec *recorder, secondary bool) (wins []win) {
 		for _, m := range r.metrics {
 			ours := spreadOf(rec.values[cell{m.id, "limpet"}])
 			for _, side := range sideNames {
-				if side == releaseSide {
+				if side == releaseSide || m.unranked {
 					continue
 				}
 				theirs := spreadOf(rec.values[cell{m.id, side}])
