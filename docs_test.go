@@ -214,7 +214,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		livedIn            = "lived-in, elections, 1 member | "
 		puts               = "puts/s, 200 clients (1/s)"
 		silent             = "↓ time without writes after SIGSTOP of the leader, 3 members (ms)"
-		slowCards          = "↓ syncs of 200 ms, idle: failover after SIGSTOP of the leader (s)"
+		read               = "↓ syncs of 30 ms: linearizable read beside the writes of 2 clients (ms)"
 		stall              = "↓ longest time without a renewal (one every 2 s), card stalled at the leader"
 		outage             = "↓ a host is cut off for 4 s: first write afterwards, median (s)"
 	)
@@ -229,14 +229,11 @@ func TestFiguresAreMeasured(t *testing.T) {
 		idle(1), idle(5),
 		{day(livedIn + "limpet"), day(livedIn + "etcd"), day("lived-in, no elections | kine")},
 		all(puts),
-		all("↓ time to apply a chart of 300 objects (s)"),
 		all("↓ p99 of Kubernetes writes during a compaction (ms)"),
-		all("↓ p99 of Kubernetes writes during the store's own snapshot command (ms)"),
-		all("↓ time from a power cut until the API server is ready (s)"),
+		{cell(read, 1), cell(read, beforeRatio), "–"},
 		{cell(silent, 0), cell(silent, 1), "–"},
-		{cell(slowCards, 0), cell(slowCards, 1), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},
-		{cell(outage, 0), cell(outage, 2), "–"},
+		{cell(outage, 0), cell(outage, beforeRatio), "–"},
 	}
 	_, table, _ := strings.Cut(strings.ReplaceAll(string(readme), "**", ""), "---:|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
@@ -251,12 +248,22 @@ func TestFiguresAreMeasured(t *testing.T) {
 	}
 }
 
-// lastCell returns the median in a cell of the last table row with this beginning. Column 0 follows the beginning.
+// beforeRatio is the column before the last. It is etcd's, whether or not a table has one for an earlier release.
+const beforeRatio = -2
+
+// lastCell returns the median in a cell of the last table row with this beginning. Column 0 follows the beginning,
+// and -1 is the last.
 func lastCell(tables, beginning string, column int) string {
 	parts := strings.Split(tables, "\n| "+beginning+" | ")
 	if len(parts) < 2 {
 		return "no row " + beginning
 	}
-	median, _, _ := strings.Cut(strings.Split(parts[len(parts)-1], " |")[column], " (")
+
+	line, _, _ := strings.Cut(parts[len(parts)-1], " |\n")
+	cells := strings.Split(line, " |")
+	if column < 0 {
+		column += len(cells)
+	}
+	median, _, _ := strings.Cut(cells[column], " (")
 	return strings.TrimSpace(median)
 }
