@@ -59,8 +59,8 @@ const minBytesPerSecond = 64 << 10
 // maxSilence is how long a member may take no bytes of a call.
 const maxSilence = 30 * time.Second
 
-// raftConn is a connection that raft uses for one call at a time. raft sets the same timeout for every call,
-// whatever its size. So each Write extends the deadline by the time that its bytes take on a slow network.
+// raftConn is a connection that raft uses. raft sets the same timeout for every single call, whatever its size.
+// So each Write extends the deadline by the time that its bytes take on a slow network.
 type raftConn struct {
 	net.Conn
 	deadline time.Time // zero: none
@@ -70,6 +70,13 @@ type raftConn struct {
 func (c *raftConn) SetDeadline(t time.Time) error {
 	c.deadline = t
 	return c.Conn.SetDeadline(t)
+}
+
+// SetWriteDeadline implements net.Conn. raft uses it for a pipeline, which has only small calls. That may get a
+// connection that was used for single calls before.
+func (c *raftConn) SetWriteDeadline(t time.Time) error {
+	c.deadline = time.Time{}
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // Read implements net.Conn. It returns io.EOF if this member has closed the connection, since raft's decoder keeps no
@@ -90,7 +97,7 @@ func (c *raftConn) Write(b []byte) (int, error) {
 		}
 		// The deadline of a database can be hours away, and its receiver may have lost power.
 		limit := min(time.Until(c.deadline), maxSilence+time.Duration(len(b))*time.Second/minBytesPerSecond)
-		if err := c.SetWriteDeadline(time.Now().Add(limit)); err != nil {
+		if err := c.Conn.SetWriteDeadline(time.Now().Add(limit)); err != nil {
 			return 0, err
 		}
 	}

@@ -41,7 +41,7 @@ func (s streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 // each member, so only one call fails after that member has restarted.
 func newNetworkTransport(host *sim.Host) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: streams{must(host.Listen("tcp", raftPort)), host}, MaxPool: 1, MaxRPCsInFlight: 1,
+		Stream: streams{must(host.Listen("tcp", raftPort)), host}, MaxPool: 1, MaxRPCsInFlight: 64,
 		Timeout: callTimeout, Logger: NewRaftLogger(slog.New(slog.DiscardHandler)),
 	})
 }

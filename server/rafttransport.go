@@ -17,6 +17,9 @@ import (
 // are sent ahead, questions before reads, and questions about progress.
 const raftPool = 5
 
+// raftCallsInFlight is more than raftfsm sends on one stream without an answer, so that no send waits.
+const raftCallsInFlight = 64
+
 // raftStreams implements raft.StreamLayer.
 type raftStreams struct{ *peer.StreamLayer }
 

@@ -196,7 +196,7 @@ type replica struct {
 // openReplica opens the raft log, which brings the database up to date.
 func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluster.Start) (*replica, error) {
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: raftStreams{p.port.StreamLayer()}, MaxPool: raftPool, MaxRPCsInFlight: 1,
+		Stream: raftStreams{p.port.StreamLayer()}, MaxPool: raftPool, MaxRPCsInFlight: raftCallsInFlight,
 		Timeout: raftTimeout, Logger: raftfsm.NewRaftLogger(a.log.Logger),
 	})
 	a.life.closeAt(stepDisconnect, transport.Close)

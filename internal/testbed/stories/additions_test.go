@@ -17,6 +17,8 @@ var reached = flag.String("reached", "", "coverage profile of the stories, in wh
 // takes effect.
 var additions = []struct{ name, file, statement string }{
 	{"early entries", "internal/transport/earlyentries.go", "return p.nextEntriesLocked(a)"},
+	{"window", "internal/transport/window.go", "w.calls.Add(-1)"},
+	{"shortened requests", "internal/transport/earlyentries.go", "req.Entries = req.Entries[:min("},
 	{"commit hints", "internal/transport/earlyentries.go", "h := p.newestCommit"},
 	{"appends in parts", "internal/transport/earlyentries.go", "last := req.Entries[stored-1]"},
 	{"forwarded entries", "peers.go", "n.proposer.accept(a)"},

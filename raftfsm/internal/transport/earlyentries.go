@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -40,7 +41,7 @@ type earlyEntries struct {
 	newest    uint64      // index of the last entry that was added
 	queue     []*raft.Log // Entries that are not sent yet. Invariant: they have no gaps and end at newest.
 	bytes     int         // size of queue
-	sentAny   bool        // some entries were sent, so sentAfter and stored are valid
+	sent      uint64      // index of the last entry that was sent; if it is 0, sentAfter and stored are not valid
 	sentAfter uint64      // index before the first entry that was sent; the member has the log up to there
 	stored    uint64      // the member has stored the log up to this index
 	storedAt  time.Time   // when it answered that
@@ -80,19 +81,21 @@ func (t *Transport) wakeSender(id raft.ServerID, p *Peer) {
 // sendDue sends entries and commits to a member until quit is closed.
 func (t *Transport) sendDue(id raft.ServerID, p *Peer) {
 	for wait.For(t.quit, p.sendSignal) {
-		for t.sendNext(id, p) {
+		if p.needsWindow() {
+			t.sendInWindow(id, p)
 		}
+		t.sendNext(id, p) // its answer wakes this goroutine again, if more is due
 	}
 }
 
-// sendNext sends the next entries to a member, or else the newest commit. It reports whether there
-// may be more to send.
+// sendNext sends the next entries to a member, or else the newest commit, and waits for the answer. It reports whether
+// the member has accepted a call.
 func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 	// Wait for the current call: it may bring the commit itself, and a member handles one call at a
 	// time anyway.
 	p.calling <- struct{}{}
 	defer func() { <-p.calling }()
-	req := p.nextRequest()
+	req := p.nextRequest(math.MaxInt)
 	if req == nil {
 		return false
 	}
@@ -124,23 +127,21 @@ func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log, maxBytes i
 		p.stopEarlyLocked()
 		return
 	}
-	for _, e := range entries {
-		a.bytes += len(e.Data)
-	}
+	a.bytes += bytesOf(entries)
 	p.header = header
 	a.queue = append(a.queue, entries...)
 	a.newest = entries[len(entries)-1].Index
 	invariants.Equal("early entries have no gaps", a.queue[0].Index+uint64(len(a.queue)-1), a.newest)
 }
 
-// nextRequest returns the next call for the member: early entries if it has the one before them,
-// else the newest commit. It returns nil if there is nothing to send.
-func (p *Peer) nextRequest() *raft.AppendEntriesRequest {
+// nextRequest returns the next call for the member: early entries if it has or gets the one before them, and if all of
+// them fit into room; else the newest commit. It returns nil if there is nothing to send.
+func (p *Peer) nextRequest(room int) *raft.AppendEntriesRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if a := p.early; a != nil {
 		a.dropUpTo(p.match)
-		if len(a.queue) > 0 && a.queue[0].Index == p.match+1 {
+		if len(a.queue) > 0 && a.queue[0].Index == p.sentLocked()+1 && a.bytes <= room {
 			return p.nextEntriesLocked(a)
 		}
 	}
@@ -150,6 +151,7 @@ func (p *Peer) nextRequest() *raft.AppendEntriesRequest {
 	// An append without entries, as raft sends it, too: the member checks that it has this very
 	// entry before it accepts the commit.
 	h := p.newestCommit
+	p.toldCommit = h.index
 	return &raft.AppendEntriesRequest{
 		RPCHeader: h.header, Term: h.term,
 		PrevLogEntry: h.index, PrevLogTerm: h.term, LeaderCommitIndex: h.index,
@@ -166,12 +168,22 @@ func (p *Peer) nextEntriesLocked(a *earlyEntries) *raft.AppendEntriesRequest {
 	}
 	if p.newestCommit.term == a.term {
 		req.LeaderCommitIndex = min(p.newestCommit.index, entries[n-1].Index)
+		p.toldCommit = max(p.toldCommit, req.LeaderCommitIndex)
 	}
-	if !a.sentAny {
-		a.sentAny, a.sentAfter, a.stored = true, req.PrevLogEntry, req.PrevLogEntry
+	if a.sent == 0 {
+		a.sentAfter, a.stored = req.PrevLogEntry, req.PrevLogEntry
 	}
-	a.dropUpTo(entries[n-1].Index)
+	a.sent = entries[n-1].Index
+	a.dropUpTo(a.sent)
 	return req
+}
+
+// bytesOf returns the size of the entries' data.
+func bytesOf(entries []*raft.Log) (bytes int) {
+	for _, e := range entries {
+		bytes += len(e.Data)
+	}
+	return bytes
 }
 
 // CountForCall returns how many of the entries fit into one call, at least one.
@@ -218,13 +230,16 @@ func (a *earlyEntries) dropUpTo(index uint64) {
 
 // noteStored records that the member has answered, in term, that it has the log up to index.
 func (a *earlyEntries) noteStored(term, index uint64) {
-	if a != nil && a.term == term && a.sentAny {
+	if a != nil && a.term == term && a.sent > 0 {
 		a.stored, a.storedAt = max(a.stored, index), time.Now()
 	}
 }
 
-// awaitEarlyAnswer returns true when the member has stored the entries of req because they were
-// sent early. It returns false if raft has to send them.
+// awaitEarlyAnswer returns true when the member has stored entries of req because they were sent early. It returns
+// false if raft has to send them.
+//
+// It removes the other entries from req. raft counts those that are left after the call, and asks for the rest next
+// (TestRaftCountsWhatIsLeftOfARequest). So no commit waits for the answer to a later entry.
 func (p *Peer) awaitEarlyAnswer(req *raft.AppendEntriesRequest) bool {
 	if len(req.Entries) == 0 {
 		return false
@@ -235,19 +250,21 @@ func (p *Peer) awaitEarlyAnswer(req *raft.AppendEntriesRequest) bool {
 	for {
 		a := p.early
 		switch {
-		case a == nil || !a.sentAny || a.term != req.Term || req.PrevLogEntry < a.sentAfter || last > a.newest:
+		case a == nil || a.sent == 0 || a.term != req.Term || req.PrevLogEntry < a.sentAfter || last > a.newest:
 			return false
-		case a.stored >= last:
+		case a.stored > req.PrevLogEntry:
+			req.Entries = req.Entries[:min(a.stored, last)-req.PrevLogEntry]
 			return time.Since(a.storedAt) < maxAnswerAge
 		}
 		p.changed.Wait()
 	}
 }
 
-// stopEarly leaves all entries without an answer to raft.
+// stopEarly leaves all entries without an answer to raft. The newest commit is sent again.
 func (p *Peer) stopEarly() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.toldCommit = 0
 	p.stopEarlyLocked()
 }
 

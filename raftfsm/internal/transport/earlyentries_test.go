@@ -261,7 +261,7 @@ func TestRefusalWithEarlyEntries(t *testing.T) {
 	entries := []*raft.Log{{Index: 5, Term: 2}, {Index: 6, Term: 2}}
 	p.noteAppend(&raft.AppendEntriesRequest{Term: 2, PrevLogEntry: 4}, &raft.AppendEntriesResponse{Success: true})
 	p.queueEarly(raft.RPCHeader{}, entries[:1], maxEarlyBytes)
-	if req := p.nextRequest(); req == nil || len(req.Entries) != 1 {
+	if req := p.nextRequest(maxCallBytes); req == nil || len(req.Entries) != 1 {
 		t.Fatalf("sent early: %+v, want entry 5", req)
 	}
 	p.queueEarly(raft.RPCHeader{}, entries[1:], maxEarlyBytes)

@@ -17,11 +17,11 @@ const maxHoldTime = 10 * time.Minute
 
 // Peer is what a leader knows of another member, and what it has to send to it.
 type Peer struct {
-	// calling is full during a call with entries or a commit; fill it before mu is locked. It is not
-	// a mutex, since a simulated clock stands still while a goroutine waits for one.
+	// calling is full during a call with entries or a commit, except those of a window; fill it before mu is locked. It
+	// is not a mutex, since a simulated clock stands still while a goroutine waits for one.
 	calling    chan struct{}
 	senderOnce sync.Once
-	callBytes  atomic.Int64 // of the entries in the current call
+	callBytes  atomic.Int64 // of the entries in calls that have no answer yet
 	openImages atomic.Int32 // images on their way to the member
 	images     atomic.Pointer[imageSender]
 	probing    atomic.Bool   // a question of the kind CanFollow is on its way
@@ -52,7 +52,7 @@ type Peer struct {
 	interrupted                bool   // raft ends, so nothing may wait for the member
 	removed                    bool   // it was removed from raft's configuration
 	appendStats                AppendStats
-	roundTrips                 roundTrips
+	link                       linkTimes
 }
 
 func newPeerState() *Peer {
@@ -168,7 +168,7 @@ func (p *Peer) Following(term uint64, since time.Time) (match uint64, follows bo
 	if p.matchTerm == term {
 		match = p.match
 	}
-	return match, p.silentSince.IsZero() && p.confirmedAt.After(since.Add(-2*p.roundTrips.median()))
+	return match, p.silentSince.IsZero() && p.confirmedAt.After(since.Add(-2*p.link.heartbeats.median()))
 }
 
 // SetMatch records that a witness needs no entry up to index.
@@ -182,6 +182,9 @@ func (p *Peer) SetMatch(term, index uint64) {
 func (p *Peer) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if req.Term < p.matchTerm {
+		return // it has come on another stream, after the answers of a later term
+	}
 	if !resp.Success {
 		p.match = 0 // it may have lost entries
 		p.stopEarlyLocked()
@@ -208,7 +211,14 @@ func (p *Peer) noteAppend(req *raft.AppendEntriesRequest, resp *raft.AppendEntri
 		p.logHold = nil
 		p.images.Load().noteCaughtUp()
 	}
-	if p.commitDueLocked() || p.early != nil && len(p.early.queue) > 0 {
+}
+
+// wakeSenderIfDue is called after each call.
+func (p *Peer) wakeSenderIfDue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	hasEntries := p.early != nil && len(p.early.queue) > 0
+	if hasEntries || p.commitDueLocked() {
 		wait.Signal(p.sendSignal)
 	}
 }
@@ -258,9 +268,17 @@ func (p *Peer) noteLagLocked() {
 }
 
 // commitDueLocked reports whether the newest commit must be sent. That is only possible when the
-// member has the entry; noteAppend checks it again then.
+// member has the entry, or gets it first.
 func (p *Peer) commitDueLocked() bool {
-	return p.newestCommit.index > p.toldCommit && p.newestCommit.index <= p.match
+	return p.newestCommit.index > p.toldCommit && p.newestCommit.index <= p.sentLocked()
+}
+
+// sentLocked returns up to where the member has the log once it has stored all early entries that are on their way.
+func (p *Peer) sentLocked() uint64 {
+	if p.early == nil {
+		return p.match
+	}
+	return max(p.match, p.early.sent)
 }
 
 // noteWriteTime records the duration of a call with entries.
@@ -269,6 +287,7 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	defer p.mu.Unlock()
 	p.writeTime = took
 	p.writePeak.Note(took)
+	p.link.writes.note(took)
 }
 
 // holdLog keeps the log above index until the member has caught up, or makes no progress.
@@ -300,7 +319,8 @@ func (p *Peer) heldAbove() (index uint64, ok bool) {
 func (p *Peer) Progress(id uint64) Progress {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	out := Progress{ID: id, Match: p.match, SinceAnswer: -1, Appends: p.appendStats, RoundTrip: p.roundTrips.median()}
+	out := Progress{ID: id, Match: p.match, SinceAnswer: -1, Appends: p.appendStats}
+	out.RoundTrip = p.link.heartbeats.median()
 	if !p.newestAnswer.IsZero() {
 		out.SinceAnswer = time.Since(p.newestAnswer)
 		out.AnsweringSince = p.answersSince

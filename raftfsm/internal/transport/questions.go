@@ -17,7 +17,8 @@ import (
 //	 1      1     Kind
 //	 2      8     Stalled in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
-//	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian
+//	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian;
+//	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise (since v0.8.0)
 //
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
@@ -27,6 +28,8 @@ type Question struct {
 	// the time that the newest entries may take on the line, and quorumTime the time of a write of the leader.
 	Stalled time.Duration
 	Term    uint64 // of a Candidacy
+
+	roundTrip time.Duration // to the receiver of an ordinary heartbeat
 }
 
 // QuestionKind says what is asked.
@@ -63,8 +66,11 @@ func encodeQuestion(q Question, applied uint64) []byte {
 	b := append(make([]byte, 0, questionBytes), questionVersion, byte(q.Kind))
 	b = binary.BigEndian.AppendUint64(b, uint64(q.Stalled))
 	b = binary.BigEndian.AppendUint64(b, applied)
-	if q.Kind == Candidacy {
+	switch q.Kind {
+	case Candidacy:
 		return binary.BigEndian.AppendUint64(b, q.Term)
+	case noQuestion:
+		return binary.BigEndian.AppendUint64(b, uint64(q.roundTrip))
 	}
 	return append(b, q.padding()...)
 }
@@ -74,8 +80,12 @@ func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 		return q, 0, false
 	}
 	q = Question{Kind: QuestionKind(b[1]), Stalled: time.Duration(binary.BigEndian.Uint64(b[2:]))}
-	if q.Kind == Candidacy && len(b) >= questionBytes+8 {
-		q.Term = binary.BigEndian.Uint64(b[questionBytes:])
+	switch rest := b[questionBytes:]; {
+	case len(rest) < 8:
+	case q.Kind == Candidacy:
+		q.Term = binary.BigEndian.Uint64(rest)
+	case q.Kind == noQuestion:
+		q.roundTrip = time.Duration(binary.BigEndian.Uint64(rest))
 	}
 	return q, binary.BigEndian.Uint64(b[10:]), true
 }
@@ -141,6 +151,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	switch {
 	case q.Kind == noQuestion:
 		t.behind.Excuse(q.Stalled)
+		t.roundTrip.Store(int64(q.roundTrip))
 		return false
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
 		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)

@@ -44,6 +44,8 @@ type Config struct {
 	Answer func(from raft.ServerID, q Question) bool
 	// QuorumTime returns this member's answer to AskQuorumTime. It may take some seconds.
 	QuorumTime func(leaderWrite time.Duration) time.Duration
+	// SyncTime, if set, returns how long a write of this member's log usually takes.
+	SyncTime func() time.Duration
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
@@ -72,7 +74,7 @@ type Images interface {
 //   - It sends commit hints, so that followers learn of a commit at once. raft sends a commit only
 //     with the next entry, which may come much later (raft#282).
 //   - It sends entries to the others while this leader's own disk writes them (Raft thesis,
-//     10.2.1). raft does one after the other.
+//     10.2.1). raft does one after the other. On a poor link, it does not wait for the last answer either.
 //   - It confirms for reads that a quorum still follows this leader.
 //   - A heartbeat cannot change the term of a leader while that adds entries (raft#695).
 //   - Members that were unreachable get their entries as soon as they answer.
@@ -94,6 +96,7 @@ type Transport struct {
 
 	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
 	entryBytesSent               atomic.Int64
+	roundTrip                    atomic.Int64 // a time.Duration; see RoundTrip
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -165,12 +168,14 @@ func (t *Transport) AppendEntries(
 			return ErrDeposed
 		}
 		began, beat := time.Now(), *req
-		note := Question{Stalled: pace.LineTime(int(p.callBytes.Load()))}
+		note := Question{Stalled: pace.LineTime(int(p.callBytes.Load())), roundTrip: p.shortestRoundTrip()}
+		t.roundTrip.Store(int64(note.roundTrip))
 		*questionField(&beat) = encodeQuestion(note, t.cfg.Applied())
 		err := t.appendAsLeader(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		if err == nil {
 			p.NoteRoundTrip(time.Since(began))
+			p.noteDisk(resp)
 		}
 		return err
 	}
@@ -226,30 +231,48 @@ func (t *Transport) sendPart(
 func (t *Transport) sendAppend(
 	id raft.ServerID, at raft.ServerAddress, p *Peer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
+	if err := t.beginAppend(p, req); err != nil {
+		return err
+	}
+	began := time.Now()
+	return t.endAppend(id, p, req, resp, began, t.appendAsLeader(id, at, req, resp))
+}
+
+// beginAppend counts a call, or returns why it must not be made.
+func (t *Transport) beginAppend(p *Peer, req *raft.AppendEntriesRequest) error {
 	switch {
 	case t.cfg.HasResigned():
 		return ErrDeposed
 	case p.isInterrupted():
 		return ErrNoAnswer
 	}
-	began := time.Now()
+
+	bytes := int64(bytesOf(req.Entries))
+	p.callBytes.Add(bytes)
+	t.entryBytesSent.Add(bytes)
 	t.appendsSent.Add(1)
-	for _, e := range req.Entries {
-		p.callBytes.Add(int64(len(e.Data)))
-	}
-	defer p.callBytes.Store(0)
-	t.entryBytesSent.Add(p.callBytes.Load())
-	err := t.appendAsLeader(id, at, req, resp)
+	return nil
+}
+
+// endAppend records the outcome of a call. It returns the error that raft is to get.
+func (t *Transport) endAppend(
+	id raft.ServerID, p *Peer, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
+	began time.Time, err error,
+) error {
+	bytes := int64(bytesOf(req.Entries))
+	p.callBytes.Add(-bytes)
 	t.NoteCall(id, began, err == nil && resp.Success, err)
 	p.noteCallTime(time.Since(began), err)
 	if err != nil {
 		return err
 	}
+
 	p.noteAppend(req, resp)
+	p.wakeSenderIfDue()
 	// After a refusal raft would go back, entry by entry, until a call succeeds, and then retry without its pauses.
 	isOwnFault := !resp.Success && !resp.NoRetryBackoff && resp.Term == req.Term
 	if isOwnFault && resp.LastLog >= req.PrevLogEntry && resp.LastLog < LastIndexOf(req) {
-		p.noteRefusal(p.callBytes.Load())
+		p.noteRefusal(bytes)
 		return errNotStored
 	}
 	if len(req.Entries) > 0 {
@@ -258,8 +281,8 @@ func (t *Transport) sendAppend(
 	return nil
 }
 
-// AppendEntriesPipeline implements raft.Transport. Pipelines are not used: they are no faster on
-// short connections, and have hung for others (raft#612).
+// AppendEntriesPipeline implements raft.Transport. raft's own pipelines are not used: they have hung for others
+// (raft#612). See window.
 func (t *Transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -1,0 +1,125 @@
+package transport
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// timesKept is how many calls count for a time. On a LAN, so many heartbeats take about two seconds.
+	timesKept = 16
+	// A link is poor if its shortest round trip is longRoundTrip, or if a heartbeat was late by TCP's shortest pause
+	// before it resends. It stays so for poorLinkTime.
+	longRoundTrip = 2 * time.Millisecond
+	resendPause   = 200 * time.Millisecond
+	poorLinkTime  = time.Minute
+)
+
+// linkTimes has the durations of the newest calls that a member has answered.
+type linkTimes struct {
+	heartbeats, writes recentTimes // writes are calls with entries
+	poorUntil          time.Time
+	hasFastDisk        bool // by its newest answer to a heartbeat
+}
+
+// NoteRoundTrip records the duration of a heartbeat.
+func (p *Peer) NoteRoundTrip(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.link.heartbeats.note(took)
+
+	shortest := p.link.heartbeats.shortest()
+	isDistant := shortest >= longRoundTrip && p.link.heartbeats.count >= 3 // the first ones wait for a connection
+	if isDistant || took >= shortest+resendPause {
+		p.link.poorUntil = time.Now().Add(poorLinkTime)
+	}
+}
+
+// noteDisk records what the answer to a heartbeat says about the member's disk.
+func (p *Peer) noteDisk(answer *raft.AppendEntriesResponse) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.link.hasFastDisk = string(answer.Addr) == fastDiskMark
+}
+
+// MeanRoundTrip includes the waits for lost packets. It is very long for a member that does not answer.
+func (p *Peer) MeanRoundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.silentSince.IsZero() {
+		return time.Hour
+	}
+
+	var sum time.Duration
+	for _, took := range p.link.heartbeats.newest {
+		sum += took
+	}
+	return sum / timesKept
+}
+
+// shortestRoundTrip is the part of a round trip that no load explains.
+func (p *Peer) shortestRoundTrip() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.link.heartbeats.shortest()
+}
+
+// needsWindow reports whether the member answers over a poor link. On other links, single calls cost less CPU time.
+func (p *Peer) needsWindow() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.needsWindowLocked()
+}
+
+func (p *Peer) needsWindowLocked() bool {
+	return p.silentSince.IsZero() && !p.interrupted && !p.removed && time.Now().Before(p.link.poorUntil)
+}
+
+// answerTime returns the time after which the answer to a call is overdue.
+func (p *Peer) answerTime() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.link.writes.median(), p.link.heartbeats.median())*3/2 + time.Millisecond
+}
+
+// QuickestWrite returns the least time in which one of the members has lately stored entries; 0 if none has. overlaps
+// is true if that member gets further entries meanwhile.
+func (t *Transport) QuickestWrite(ids []raft.ServerID) (took time.Duration, overlaps bool) {
+	id, took := t.fastestBy(ids, func(p *Peer) time.Duration { return p.link.writes.shortest() })
+	if id == "" {
+		return 0, false
+	}
+
+	p := t.Peer(id)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return took, p.needsWindowLocked() && p.link.hasFastDisk
+}
+
+// RoundTrip returns the round trip in the newest heartbeat that this member has sent or got; 0 if it has none.
+func (t *Transport) RoundTrip() time.Duration { return time.Duration(t.roundTrip.Load()) }
+
+// recentTimes has the newest durations of one kind. Its results are 0 if there was none.
+type recentTimes struct {
+	newest [timesKept]time.Duration
+	count  uint // of all
+}
+
+func (r *recentTimes) note(took time.Duration) {
+	r.newest[r.count%timesKept] = took
+	r.count++
+}
+
+func (r *recentTimes) shortest() time.Duration { return slices.Min(r.kept()) }
+
+// median sorts a copy.
+func (r *recentTimes) median() time.Duration {
+	sorted := *r
+	kept := sorted.kept()
+	slices.Sort(kept)
+	return kept[(len(kept)-1)/2]
+}
+
+func (r *recentTimes) kept() []time.Duration { return r.newest[:min(max(r.count, 1), timesKept)] }
