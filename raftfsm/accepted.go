@@ -11,6 +11,7 @@ import (
 // the proposer and not in raft's queue: from there, nothing could take it back if the write hangs.
 type acceptedEntry struct {
 	data      []byte
+	commands  int
 	term      uint64           // the only term in which it may get into the log
 	heldUntil time.Time        // it may wait so long for other writes
 	future    raft.ApplyFuture // set when raft has it
@@ -28,6 +29,7 @@ func (a *acceptedEntry) answer(err error) {
 func (p *proposer) accept(a *acceptedEntry) {
 	p.mu.Lock()
 	p.accepted = append(p.accepted, a)
+	p.answered.noteNew(a.commands)
 	p.sendUnlessPlannedAndUnlock()
 }
 

@@ -196,6 +196,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 			resp, err := apply(p.cmd, at)
 			answers = append(answers, proposalResult{p, result{resp, err}})
 		}
+		f.proposer.noteApplied(len(ours), true)
 	} else {
 		cmds, err := entry.DecodeCommands(rest)
 		if err != nil {
@@ -205,6 +206,7 @@ func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult
 		for _, cmd := range cmds {
 			f.state.Replay(cmd, at)
 		}
+		f.proposer.noteApplied(len(cmds), false)
 	}
 	if err := f.state.Err(); err != nil {
 		f.halt(err)

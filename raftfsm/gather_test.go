@@ -146,3 +146,25 @@ func TestUnsentProposalEndsWithItsCaller(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitForClientsOnlyWhileItPays(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		const within = 6 * time.Millisecond
+		var a answeredClients
+		for i, round := range []struct {
+			back  int // of four
+			waits bool
+		}{{4, false}, {3, false}, {4, true}, {2, true}, {0, true}, {0, false}, {4, false}, {2, false}, {4, false}} {
+			a.expect(4, within)
+			if got := a.delay() == within; got != round.waits {
+				t.Errorf("round %d: waiting is %t, want %t", i, got, round.waits)
+			}
+			a.noteNew(round.back)
+			if round.back == 4 && a.delay() > 0 {
+				t.Errorf("round %d: the wait goes on although all are back", i)
+			}
+			time.Sleep(within)
+			a.noteNew(4) // too late
+		}
+	})
+}

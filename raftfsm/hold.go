@@ -99,8 +99,8 @@ func (h *holder) holdOf(cmd txn.Command) time.Duration {
 }
 
 // commitTime returns how long held commands may need once they are sent: a slow sync and a usual one, since raft may
-// write a group in two parts. Followers count, too, because each answers its clients after its own sync. A follower
-// with a slow disk does not count: it would end the holding for all members.
+// write a group in two parts, and a wait for other clients. Followers count, too, because each answers its clients
+// after its own sync. A follower with a slow disk does not count: it would end the holding for all members.
 func (h *holder) commitTime() time.Duration {
 	usual := h.disk.logs.NewestWriteTime()
 	for _, id := range h.role.otherVoters() {
@@ -108,7 +108,7 @@ func (h *holder) commitTime() time.Duration {
 			usual = max(usual, took)
 		}
 	}
-	return usual + max(usual, h.disk.logs.SlowWriteTime())
+	return usual + max(usual, h.disk.logs.SlowWriteTime()) + writeCost{least: usual}.gatherTime()
 }
 
 // holdOfEntry returns how long the entry of another member with these commands may be held.

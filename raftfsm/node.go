@@ -147,6 +147,7 @@ func (n *Node) openAll() error {
 	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.mayHold = n.holder.mayHold
 	n.proposer.unapplied, n.proposer.maxUnapplied = n.logs.UnappliedBytes, n.cfg.queueBytes()
+	n.proposer.measureCost = n.writeCost
 	n.proposer.format = n.fsm.entryFormat
 	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
 	n.proposer.forward = n.cfg.forward

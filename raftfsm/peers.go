@@ -39,7 +39,7 @@ func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 		return ErrTooManyRequests
 	}
 	heldUntil := time.Now().Add(n.holder.holdOfEntry(cmds))
-	a := &acceptedEntry{data: data, term: term, heldUntil: heldUntil, done: make(chan error, 1)}
+	a := &acceptedEntry{data: data, commands: len(cmds), term: term, heldUntil: heldUntil, done: make(chan error, 1)}
 	n.proposer.accept(a)
 	select {
 	case err := <-a.done:

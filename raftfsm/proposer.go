@@ -31,9 +31,6 @@ const (
 	// WireOverhead is how much larger etcd's marshalled raft request is than the request in it.
 	// etcd counts it against max-request-bytes, so limpet does, too.
 	WireOverhead = 18
-	// maxForwarded is how many entries may be on their way to the leader: enough to use the time of
-	// a round trip, and few enough that each entry carries many commands.
-	maxForwarded = 4
 	// refusalPause is how long no entry is sent to a leader after a refusal, since that member does
 	// not lead.
 	refusalPause = 20 * time.Millisecond
@@ -98,12 +95,12 @@ type leaderCalls struct {
 
 // proposer puts proposals into entries. While one entry is written to the log, new proposals wait
 // in the queue; then the next entry carries all of them. If nothing is being written, a proposal is
-// sent at once, on its own goroutine, unless it is one of the few that are held (hold.go).
+// sent at once, on its own goroutine, unless a rule delays it (nextentry.go).
 //
 // At the leader, the entries of other members wait here, too (accepted.go). They go to raft
 // together with the next entry of this member, as one group.
 //
-// A member that does not lead sends its entries to the leader, up to maxForwarded at a time. It
+// A member that does not lead sends its entries to the leader, several at a time. It
 // answers its clients when it has applied the entry itself. So they can read there what they have
 // written.
 type proposer struct {
@@ -117,7 +114,8 @@ type proposer struct {
 	forward func(ctx context.Context, leader, term uint64, entry []byte) error
 	// Returns the size of the entries in this member's log that are not applied; called with mu held.
 	unapplied    func() int
-	maxUnapplied int // beyond it, the log has a backlog: raft keeps these entries in memory
+	measureCost  func() writeCost // called with mu held
+	maxUnapplied int              // beyond it, the log has a backlog: raft keeps these entries in memory
 	maxSize      int
 	timeout      time.Duration // after this time a proposal is answered with an error
 	isPaused     atomic.Bool   // raft gets no entries, since leadership is being handed over
@@ -144,8 +142,11 @@ type proposer struct {
 	accepted []*acceptedEntry // entries of other members that raft does not have yet
 	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries
 	group    uint64           // number of the newest group that raft has got
-	groupAt  time.Time        // when raft got it
-	writing  bool             // since then, the log was not written and that group has not failed
+	writing  bool             // the log has not written that group, and it has not failed
+
+	sentAt   time.Time // when the newest group or forwarded entry went
+	cost     writeCost // as of the newest entry that was applied
+	answered answeredClients
 
 	unwrittenSince time.Time // when raft got the first entry since the last write of the log; zero if it got none
 
@@ -159,9 +160,10 @@ func newProposer(member uint64, maxSize int, timeout time.Duration) *proposer {
 		member: member, maxSize: maxSize, timeout: timeout,
 		// Entries of an earlier process may still be applied. The time would not do: a board without a clock starts at
 		// the same time again. 0 is for entries without a batch.
-		nextNumber: max(rand.Uint64(), 1),
-		pending:    make(map[uint64]*batch),
-		unapplied:  func() int { return 0 },
+		nextNumber:  max(rand.Uint64(), 1),
+		pending:     make(map[uint64]*batch),
+		unapplied:   func() int { return 0 },
+		measureCost: func() writeCost { return writeCost{} },
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.checkTimer = time.AfterFunc(time.Hour, p.check)
@@ -220,6 +222,7 @@ func (p *proposer) enqueue(pr *proposal) error {
 	}
 	p.queue = append(p.queue, pr)
 	p.bytes += pr.size
+	p.answered.noteNew(1)
 	p.sendUnlessPlannedAndUnlock()
 	return nil
 }
@@ -235,7 +238,7 @@ func (p *proposer) sendUnlessPlannedAndUnlock() {
 }
 
 // send proposes what waits. Only one group at a time is written to this member's own log; the log
-// calls logWritten then. Up to maxForwarded entries may be on their way to a leader.
+// calls logWritten then. Several entries may be on their way to a leader.
 func (p *proposer) send() {
 	p.mu.Lock()
 	p.sendAndUnlock()
@@ -301,32 +304,31 @@ func (p *proposer) waitingBytesLocked() int {
 	return size
 }
 
-// takeGroupLocked returns what raft is to write next; nothing while the log is busy, or while all is held.
+// takeGroupLocked returns what raft is to write next; nothing while a rule of nextentry.go delays that.
 func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
-	unapplied, age := p.unapplied(), time.Since(p.groupAt)
-	switch {
-	case p.writing, p.isPaused.Load(), unapplied > p.maxUnapplied:
-	case unapplied > p.waitingBytesLocked() && age < checkInterval: // too small to be worth a sync of its own yet
-	default:
-		if left := p.holdLeftLocked(); left > 0 {
-			p.checkInLocked(left)
-			return nil, nil
-		}
-		others = p.takeAcceptedLocked()
-		if len(p.retries)+len(p.queue) > 0 {
-			own = p.nextBatchLocked()
-		}
+	unapplied := p.unapplied()
+	// Unless a follower can take more, only the end of earlier entries lets a new proposal go.
+	awaitsEarlier := unapplied > 0 && !p.cost.overlaps
+	if delay := p.leaderDelayLocked(unapplied); delay > 0 {
+		p.sendPlanned = p.writing || awaitsEarlier
+		p.checkInLocked(delay)
+		return nil, nil
+	}
+
+	others = p.takeAcceptedLocked()
+	if len(p.retries)+len(p.queue) > 0 {
+		own = p.nextBatchLocked()
 	}
 	if own != nil || len(others) > 0 {
 		p.group++
-		p.groupAt, p.writing = time.Now(), true
-		p.unwrittenSince = cmp.Or(p.unwrittenSince, p.groupAt)
+		p.sentAt, p.writing = time.Now(), true
+		p.unwrittenSince = cmp.Or(p.unwrittenSince, p.sentAt)
 	}
 	if own != nil {
 		own.group = p.group
 		p.pending[own.number] = own
 	}
-	p.sendPlanned = p.writing || unapplied > 0
+	p.sendPlanned = p.writing || awaitsEarlier
 	p.checkInLocked(checkInterval)
 	return own, others
 }
@@ -354,17 +356,21 @@ func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry)
 
 // forwardLocked starts to send batches to the leader, if one is known.
 //
-// Batches that the leader may hold do not count towards maxForwarded, or other writes would wait behind them. The
+// Batches that the leader may hold do not count as calls, or other writes would wait behind them. The
 // leader ends the holding when it has maxAcceptedEntries, so further ones can count again.
 func (p *proposer) forwardLocked(to route) {
 	p.refuseLeaderOnlyLocked()
 	if p.calls == nil || p.calls.term != to.term {
 		p.calls = &leaderCalls{term: to.term}
 	}
-	hasLeader := to.leader != 0 && !time.Now().Before(p.pausedUntil)
-	for hasLeader && len(p.retries)+len(p.queue) > 0 && p.mayForwardLocked() {
+	for to.leader != 0 && len(p.retries)+len(p.queue) > 0 {
+		if delay := p.followerDelayLocked(); delay > 0 {
+			p.checkInLocked(delay)
+			break
+		}
+
 		b, count := p.nextBatchLocked(), &p.calls.forwarded
-		b.term = to.term
+		b.term, p.sentAt = to.term, time.Now()
 		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
 		if b.hold > 0 && p.calls.heldThere < maxAcceptedEntries {
 			count = &p.calls.heldThere
@@ -378,7 +384,7 @@ func (p *proposer) forwardLocked(to route) {
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
 		p.wg.Go(func() { p.forwardBatch(ctx, to, b, count) })
 	}
-	p.sendPlanned = p.calls.forwarded >= maxForwarded
+	p.sendPlanned = p.calls.forwarded >= p.maxCallsLocked()
 	if p.waitingLocked() > 0 {
 		p.checkInLocked(checkInterval)
 	}
@@ -391,26 +397,6 @@ func (p *proposer) forgetCallsTo(leader uint64) {
 		p.calls = nil
 	}
 	p.sendAndUnlock()
-}
-
-// mayForwardLocked reports whether another entry may be sent. The bound of the bytes is the same on every member, since
-// it is the leader that keeps these entries, and it may have little memory.
-//
-// A call costs as much CPU time as many commands. So while a call is under way that the leader answers without
-// holding it, a further one must be at least as large. Otherwise most entries of a busy member have a single command.
-func (p *proposer) mayForwardLocked() bool {
-	size, largest := 0, 0
-	for _, b := range p.pending {
-		if b.calls != p.calls {
-			continue
-		}
-		size += len(b.entry)
-		if b.hold == 0 {
-			largest = max(largest, len(b.proposals))
-		}
-	}
-	isWorthACall := len(p.retries) > 0 || len(p.queue) >= largest
-	return p.calls.forwarded < maxForwarded && size < maxBatchBytes && isWorthACall
 }
 
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
