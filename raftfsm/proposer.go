@@ -49,6 +49,7 @@ type batch struct {
 	awaited    bool             // a goroutine waits for the future
 	calls      *leaderCalls     // counts the call to the leader; nil once that has returned
 	cancelCall func()           // ends that call; nil unless it was sent to the leader
+	isOutdated bool             // a newer term has begun during the call
 }
 
 type proposal struct {
@@ -378,7 +379,7 @@ func (p *proposer) forwardLocked(to route) {
 		*count++
 		ctx, cancel := context.WithCancel(p.ctx)
 		p.calls.leader = to.leader
-		b.calls, b.cancelCall = p.calls, cancel
+		b.calls, b.cancelCall, b.isOutdated = p.calls, cancel, false
 		p.pending[b.number] = b
 		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
@@ -406,9 +407,12 @@ func (p *proposer) forwardBatch(ctx context.Context, to route, b *batch, count *
 	b.cancelCall()
 	*count--
 	b.calls = nil
-	if errors.Is(err, ErrNotLeader) {
+	switch {
+	case errors.Is(err, ErrNotLeader):
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)
+	case b.isOutdated:
+		defer p.answerBatch(b.number, ErrLeaderChanged)
 	}
 	// After any other error it is unknown whether the entry will be committed. The proposals are
 	// answered when the FSM applies the entry, when it applies one of a newer term, or after the
@@ -541,12 +545,20 @@ func (p *proposer) handleFailure(b *batch, err error) {
 // answerOlderTerms answers the batches that were sent to a leader of an earlier term with
 // ErrLeaderChanged. An entry of a newer term has been applied, so they cannot be committed any
 // more.
+//
+// If the call to that leader has not returned, its refusal may be on the way, after which the batch is sent again. So
+// such a batch waits for a short time.
 func (p *proposer) answerOlderTerms(term uint64) {
 	var numbers []uint64
 	p.mu.Lock()
 	for number, b := range p.pending {
-		if b.term != 0 && b.term < term {
+		switch {
+		case b.term == 0 || b.term >= term:
+		case b.calls == nil:
 			numbers = append(numbers, number)
+		default:
+			b.isOutdated = true
+			time.AfterFunc(refusalPause+p.cost.toLeader, b.cancelCall)
 		}
 	}
 	p.mu.Unlock()
