@@ -2,7 +2,9 @@ package api
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -163,7 +165,25 @@ func (p *InPlace) Run(ctx context.Context) {
 			p.misses.serve(ctx, func(reads []*placedGet) { refs = p.answerMisses(reads, refs[:0]) })
 		})
 	}
-	p.reads.serve(ctx, func(reads []*placedGet) { p.answerReads(ctx, reads) })
+	p.serveReads(ctx)
+}
+
+// While the leader needs distantLeaderTime to confirm reads, up to maxDistantRounds groups of them wait at once.
+const (
+	distantLeaderTime = 10 * time.Millisecond
+	maxDistantRounds  = 6
+)
+
+// serveReads answers the reads that wait for the leader, until ctx ends.
+func (p *InPlace) serveReads(ctx context.Context) {
+	others := wait.NewSpare(maxDistantRounds - 1)
+	defer others.Wait()
+
+	var isDistant atomic.Bool
+	p.reads.serve(ctx, func(reads []*placedGet) {
+		reads = slices.Clone(reads) // serve uses them again
+		others.Run(isDistant.Load(), func() { isDistant.Store(p.answerReads(ctx, reads) >= distantLeaderTime) })
+	})
 }
 
 // answerMisses answers reads whose rows are on disk. It uses the memory of refs, and returns it.
@@ -188,13 +208,16 @@ func (p *InPlace) answerMisses(reads []*placedGet, refs []sqlstore.RowRef) []sql
 }
 
 // answerReads gets up to date once for all reads. If that takes long, each read goes on by itself, with its
-// own deadline.
+// own deadline. It returns how long it has waited.
 //
 // Invariant: all of the reads have arrived before ReadIndex is called.
-func (p *InPlace) answerReads(ctx context.Context, reads []*placedGet) {
+func (p *InPlace) answerReads(ctx context.Context, reads []*placedGet) (waited time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, p.s.cfg.ElectionTimeout)
 	defer cancel()
+	began := time.Now()
 	err := p.s.cfg.Node.ReadIndex(ctx)
+	waited = time.Since(began)
+
 	for _, g := range reads {
 		if err == nil {
 			p.answer(g)
@@ -205,4 +228,5 @@ func (p *InPlace) answerReads(ctx context.Context, reads []*placedGet) {
 	for _, g := range reads {
 		g.Flush()
 	}
+	return waited
 }

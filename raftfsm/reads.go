@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/transport"
 )
 
@@ -19,6 +20,8 @@ const (
 	readRetryPause = 50 * time.Millisecond
 	// confirmTimeout bounds how long the leader may take to confirm that it leads.
 	confirmTimeout = 2 * time.Second
+	// maxDistantRounds is how many confirmations may be under way at a member whose round trips are long.
+	maxDistantRounds = 6
 )
 
 // readRequest is a read that waits until the store is up to date.
@@ -34,7 +37,7 @@ type reader struct {
 	requests   chan *readRequest
 	leaderSeen chan struct{} // of capacity 1; a value makes waiting reads try again, since there is a leader
 
-	cancelCall atomic.Pointer[context.CancelFunc] // ends the newest question to another member
+	questions sync.Map // has a *context.CancelFunc as key for each question to another member that is under way
 }
 
 // ReadIndex returns when the published view has every write that was acknowledged before the call,
@@ -70,28 +73,29 @@ func (n *Node) ReadsLocally() bool {
 	return n.role.leading.Load() && len(n.role.configuration().Servers) == 1 && n.snaps.HasAppliedConfiguration()
 }
 
-// run confirms one index for all waiting reads. Reads that arrive meanwhile wait for the
-// next index, since writes may have been acknowledged after the leader confirmed the current one.
+// run confirms one index for all waiting reads. Reads that arrive meanwhile need the next index, since writes may have
+// been acknowledged after the leader confirmed the current one. Only over a long round trip do they ask for it at once.
 func (r *reader) run() {
+	others := wait.NewSpare(maxDistantRounds - 1)
+	defer others.Wait()
 	for {
-		var waiting []*readRequest
 		select {
 		case <-r.node.ctx.Done():
 			return
 		case req := <-r.requests:
-			waiting = append(waiting, req)
+			waiting := r.collect([]*readRequest{req}, 0)
+			others.Run(r.node.transport.RoundTrip() >= pace.ShortWait, func() { r.serve(waiting) })
 		}
-		for len(waiting) > 0 {
-			waiting = r.collect(waiting, 0)
-			if err := r.awaitConfirmedIndex(); err != nil {
-				waiting = r.collect(waiting, readRetryPause)
-				continue
-			}
-			for _, req := range waiting {
-				req.done <- nil
-			}
-			waiting = nil
-		}
+	}
+}
+
+// serve answers the reads. It tries until they have given up, and takes those along that arrive after a failure.
+func (r *reader) serve(waiting []*readRequest) {
+	for len(waiting) > 0 && r.awaitConfirmedIndex() != nil {
+		waiting = r.collect(waiting, readRetryPause)
+	}
+	for _, req := range waiting {
+		req.done <- nil
 	}
 }
 
@@ -132,7 +136,8 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
-		r.cancelCall.Store(&cancel)
+		r.questions.Store(&cancel, nil)
+		defer r.questions.Delete(&cancel)
 		index, err = n.history.askReadIndex(ctx)
 	}
 	if err == nil {
@@ -146,9 +151,11 @@ func (r *reader) awaitConfirmedIndex() error {
 
 // cancelCallTo makes the waiting reads ask again, if their question may have gone to that member.
 func (r *reader) cancelCallTo(member uint64) {
-	cancel := r.cancelCall.Load()
-	if cancel != nil && cmp.Or(r.node.Leader(), member) == member {
-		(*cancel)()
+	if cmp.Or(r.node.Leader(), member) != member {
+		return
+	}
+	for cancel := range r.questions.Range {
+		(*cancel.(*context.CancelFunc))()
 	}
 }
 

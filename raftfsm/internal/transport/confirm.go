@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/wait"
+	"limpet/raftfsm/internal/pace"
 )
 
 const (
@@ -17,6 +18,8 @@ const (
 	// sparePause is the pause after an answer that no check needed, since faster voters had made the quorum. So a busy
 	// leader mostly asks only these. If one of them fails, reads wait this long once.
 	sparePause = 10 * time.Millisecond
+	// maxDistantHeartbeats is how many heartbeats may be on their way to a distant voter. Each needs a stream.
+	maxDistantHeartbeats = 3
 )
 
 // ErrDeposed: this member has ceased to lead.
@@ -30,6 +33,7 @@ var ErrDeposed = errors.New("raftfsm: this member is no longer the leader")
 // leads (TestOldAnswersConfirmNothing).
 type leaderConfirmer struct {
 	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error
+	peer func(raft.ServerID) *Peer
 	quit chan struct{}
 	wg   *sync.WaitGroup
 
@@ -49,11 +53,12 @@ type voterAnswers struct {
 	newestAnswer uint64        // number of the newest check that the voter has confirmed
 	term         uint64        // term of that check
 	hasReturned  bool          // it gets one heartbeat, even if no check waits
+	newestAsked  uint64        // number of the newest check for which a heartbeat is on its way
 }
 
 func newLeaderConfirmer(t *Transport) *leaderConfirmer {
 	c := &leaderConfirmer{send: t.AppendEntries, quit: t.quit, wg: &t.wg, voters: make(map[raft.ServerID]*voterAnswers)}
-	c.header = t.header()
+	c.header, c.peer = t.header(), t.Peer
 	c.answersChanged = sync.NewCond(&c.mu)
 	return c
 }
@@ -147,11 +152,16 @@ func (c *leaderConfirmer) voterLocked(id raft.ServerID) *voterAnswers {
 	return v
 }
 
-// sendHeartbeats sends a heartbeat to a voter whenever a check needs one.
+// sendHeartbeats sends a heartbeat to a voter whenever a check needs one. Only for a distant voter does it not wait for
+// the last answer.
 func (c *leaderConfirmer) sendHeartbeats(id raft.ServerID, v *voterAnswers) {
+	others := wait.NewSpare(maxDistantHeartbeats - 1)
+	defer others.Wait()
 	for wait.For(c.quit, v.checkDue) {
-		for c.sendHeartbeat(id, v) {
-		}
+		others.Run(c.peer(id).shortestRoundTrip() >= pace.ShortWait, func() {
+			for c.sendHeartbeat(id, v) {
+			}
+		})
 	}
 }
 
@@ -161,19 +171,32 @@ func (c *leaderConfirmer) sendHeartbeat(id raft.ServerID, v *voterAnswers) bool 
 	c.mu.Lock()
 	number := c.newestCheck
 	req := &raft.AppendEntriesRequest{RPCHeader: c.header, Term: c.term}
-	idle := c.waitingChecks == 0 || v.newestAnswer >= number && v.term == c.term
+	isAnswered := v.newestAnswer >= number && v.term == c.term
+	idle := c.waitingChecks == 0 || isAnswered || v.newestAsked == number
 	idle, v.hasReturned = idle && !v.hasReturned, false
+	if !idle {
+		v.newestAsked = number
+	}
 	c.mu.Unlock()
 	if idle {
 		return false
 	}
+
 	resp := new(raft.AppendEntriesResponse)
-	if err := c.send(id, raft.ServerAddress(id), req, resp); err != nil || !resp.Success {
-		c.wakeWaiting() // this member may have ceased to lead
+	err := c.send(id, raft.ServerAddress(id), req, resp)
+	c.mu.Lock()
+	if v.newestAsked == number {
+		v.newestAsked = 0
+	}
+	if err != nil || !resp.Success {
+		c.answersChanged.Broadcast() // this member may have ceased to lead
+		c.mu.Unlock()
 		return wait.Sleep(c.quit, heartbeatRetryPause)
 	}
-	c.mu.Lock()
-	v.newestAnswer, v.term = number, req.Term
+
+	if number >= v.newestAnswer {
+		v.newestAnswer, v.term = number, req.Term
+	}
 	isSpare := c.newestPassed >= number
 	c.answersChanged.Broadcast()
 	c.mu.Unlock()
