@@ -32,7 +32,7 @@ func memberCommand() *cli.Command {
 		Usage: "show and change the members of the cluster",
 		Description: "New members usually add themselves: start them with the token and --join. A member that is\n" +
 			"switched off remains a member. Only remove and leave take a member out of the cluster. To\n" +
-			"replace a node, you do not need these commands: see limpet help failed-node.",
+			"replace a node, see limpet help failed-node.",
 		Subcommands: []*cli.Command{
 			memberSubcommand("list", "", "show the members", memberList, printer.OutputFlag()),
 			memberSubcommand("add", "NAME", "add a member that you then start with etcd's flags", memberAdd,
@@ -40,6 +40,7 @@ func memberCommand() *cli.Command {
 					Required: true},
 				&cli.BoolFlag{Name: "learner", Usage: "add the member as a learner, " +
 					"which has no vote until it is promoted"}),
+			memberAddNodeCommand(),
 			memberSubcommand("remove", "MEMBER", "remove a member permanently; the member stops", memberRemove),
 			memberSubcommand("promote", "MEMBER", "promote a learner to a voter", memberPromote),
 			leaveCommand(),

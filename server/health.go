@@ -30,7 +30,7 @@ const boardTimeout = 200 * time.Millisecond
 type healthReader struct {
 	*peering
 	built  *builtServices
-	shared map[string]string // the Shared flags; only read
+	shared map[string]string // the OfCluster flags; only read
 
 	mu      sync.Mutex      // guards the fields below
 	reading <-chan struct{} // is closed when the running readBoard has ended, or is late; nil if none runs

@@ -151,7 +151,7 @@ func (p *peering) newLocal(
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
 		KeyMemory:     c.Plan().Keys,
-		Health:        (&healthReader{peering: p, built: built, shared: c.SharedSettings()}).health,
+		Health:        (&healthReader{peering: p, built: built, shared: settings.Compared(c.Config)}).health,
 		// Package cluster calls these only after setReplica.
 		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.replica.Load().diskErr() },

@@ -61,7 +61,6 @@ func TestBoardDiedBesideWitness(t *testing.T) {
 
 	r.swap(1)
 	r.boards[1].Must(mountNAS)
-	r.joinFlags = strings.Join(strings.Fields(first.Must("limpet backup flags")), " ")
 	r.follow("failed-node.md", "", "Replace a board")
 	checkSays(t, r.boards[1].Must("id -u limpet"), "800")
 
@@ -156,11 +155,10 @@ func TestRestoreComparesWithBoard(t *testing.T) {
 
 // reader is a user with sudo who follows a page.
 type reader struct {
-	t         *testing.T
-	from      *Mirror
-	boards    []*Machine // board1, board2 and so on
-	spares    []*Machine
-	joinFlags string // the flags that the reader adds to install.sh --join
+	t      *testing.T
+	from   *Mirror
+	boards []*Machine // board1, board2 and so on
+	spares []*Machine
 }
 
 func newReader(t *testing.T, boards, spares int) *reader {
@@ -236,9 +234,11 @@ func (r *reader) typeBlock(m *Machine, b guide.Block) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	pasted := strings.NewReplacer("LIMPET_TOKEN=TOKEN", tokenOption,
-		"install.sh --join", "install.sh "+r.joinFlags+" --join")
+	pasted := strings.NewReplacer("LIMPET_TOKEN=TOKEN", tokenOption)
 	for _, s := range steps {
+		if s.Command == "LIMPET_TOKEN=TOKEN sh install.sh --join board1" { // the page says which command prints it
+			s.Command = printedLine(r.t, r.boards[0].Must("limpet member add-node"), "install.sh")
+		}
 		if !b.Hidden {
 			m.Write("/run/typed", pasted.Replace(s.Command), 0o644)
 			s.Command = "su - pi -c 'sh /run/typed'"

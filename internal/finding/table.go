@@ -155,7 +155,7 @@ var (
 	MoreVoters = declare("more-voters", Members, Note).
 			Advise("If nodes of another site have joined, remove them, and give each site its own --cluster-name. " +
 			"If the cluster has grown, raise --bootstrap-expect.")
-	SettingsDiffer = declare("settings-differ", Members, Warning).
+	SettingsDiffer = declare("settings-differ", Members, Warning).follows(MemberOpen).
 			Advise("Give all members the same value, and restart them one at a time.")
 	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Enable NTP on all nodes:").
 			Run("sudo timedatectl set-ntp true")
@@ -303,6 +303,8 @@ var (
 				Advise("Renew the certificate, and replace the file. You do not need to restart the member.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
+	MemberOpen = declare("member-open", Security, Warning).
+			Advise("Require client certificates there, too; see limpet help security/tls-for-clients.")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
 			Advise("Finish the change to TLS, as limpet help security/tls-between-members describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,13 +16,10 @@ import (
 	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/finding"
-	"limpet/internal/localnet"
-	"limpet/internal/member/settings"
 	"limpet/internal/othertoken"
 	"limpet/internal/platform"
 	"limpet/internal/shell"
 	"limpet/internal/wait"
-	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -83,6 +78,15 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 		c.alert("this node has not joined a cluster yet, and keeps trying. Check that the other node is running, " +
 			"that --join has its address, and that LIMPET_TOKEN matches the output of limpet token show on " +
 			"that node. In a firewall, " + finding.OpenPorts + ". To correct a setting, run install.sh again")
+	}
+}
+
+// warnOfDifferences tells a new node at once how it differs from its cluster.
+func (c installation) warnOfDifferences(r *cluster.Report) {
+	for _, f := range r.Findings {
+		if finding.MemberOpen.Matches(f) || finding.SettingsDiffer.Matches(f) {
+			c.alert("%s", printer.Printable(f.Text+" "+f.Remedy))
+		}
 	}
 }
 
@@ -187,9 +191,14 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 		c.info("The cluster has no quorum, so no node can join. Start its other members, " +
 			"or see limpet help failed-node/the-data-has-survived-on-another-disk")
 		return
-	case installer("TERMINAL") != "":
+	}
+
+	for _, step := range c.JoinSteps() {
+		c.info("%s", step)
+	}
+	if installer("TERMINAL") != "" {
 		c.info("Run this command on the next node. It contains the cluster's token: keep it secret.")
-	default:
+	} else {
 		token = "TOKEN"
 		c.info("Run this command on the next node. Replace TOKEN with the output of limpet token show on this node:")
 	}
@@ -200,64 +209,6 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 		variables = variables.Set("K3S_TOKEN", shell.FromVariable("K3S_TOKEN"))
 	}
 	c.say("\n    %s%v %s %s\n", installer("PIPE"), variables, installer("SCRIPT"), shell.Line(flags...))
-}
-
-// k3sUserID is the ID that install.sh --k3s gives to the service's user.
-const k3sUserID = 800
-
-// nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have. They
-// have no backup settings: the board gets those from its cluster, and a line may be run again after they have changed.
-func (c installation) nextBoardFlags() (flags []string, boards int) {
-	flags, boards = []string{"--join", c.joinAddress()}, 3
-	keys := []string{"witness-address", "cluster-name", "quota-backend-bytes"}
-	if c.old.BootstrapExpect > 1 && installer("RESTORE_FROM") == "" { // after a restore, the cluster exists already
-		flags, boards = []string{"--bootstrap-expect", strconv.Itoa(c.old.BootstrapExpect)}, c.old.BootstrapExpect
-		keys = append(keys, "join")
-		if c.old.ExpectWitness {
-			flags = append(flags, "--expect-witness")
-		}
-	}
-	stored := c.Flags()
-	for _, key := range keys {
-		if stored[key] != "" {
-			flags = append(flags, "--"+key, stored[key])
-		}
-	}
-	if place := c.old.Backup.Place; filepath.IsAbs(place) && writableForBackup(place) == place {
-		flags = append(flags, "--allow-write", place)
-	}
-	hasK3s := installer("K3S") != "" || c.old.K3s
-	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
-		if isDefault := hasK3s && c.Owner.UID == k3sUserID; !isDefault { // all boards write to that directory
-			flags = append(flags, "--user-id", strconv.Itoa(c.Owner.UID))
-		}
-	}
-	if hasK3s {
-		flags = append(flags, "--k3s")
-	}
-	return flags, boards
-}
-
-// JoinFlags returns the flags of install.sh for a board that joins the running k3s cluster with the report r.
-func (c *Change) JoinFlags(r *cluster.Report) []string {
-	c.old.BootstrapExpect, c.old.K3s = 0, true
-	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
-	flags, _ := installation{c}.nextBoardFlags()
-	return flags
-}
-
-// OwnHost returns the address at which other boards reach this one.
-func (c *Change) OwnHost() string {
-	limit, _ := localnet.ParseLimit(c.old.PeerInterfaces) // the settings were checked
-	return localnet.New(nil, limit).OwnHost()
-}
-
-func (c installation) joinAddress() string {
-	host := c.OwnHost()
-	if _, port, _ := net.SplitHostPort(c.old.GossipAddress); port != "" && port != settings.GossipPort {
-		return net.JoinHostPort(host, port)
-	}
-	return host
 }
 
 func (c installation) printNextWitness() {

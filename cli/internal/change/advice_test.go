@@ -57,19 +57,22 @@ func withoutHost(text string) string {
 
 func TestNextBoardFlags(t *testing.T) {
 	for lines, want := range map[string]string{
-		"name: a":                                     "--join HOST",
-		"join: b; K3S=true":                           "--join HOST --k3s",
-		"gossip-address: 0.0.0.0:2382":                "--join HOST",
-		"gossip-address: 0.0.0.0:3382":                "--join HOST:3382",
-		"bootstrap-expect: 1":                         "--join HOST",
-		"bootstrap-expect: 3; join: [a, b]":           "--bootstrap-expect 3 --join a,b",
-		"bootstrap-expect: 3; RESTORE_FROM=/mnt/nas":  "--join HOST",
-		"bootstrap-expect: 2; expect-witness: true":   "--bootstrap-expect 2 --expect-witness",
-		"bootstrap-expect: 2; expect-witness: false":  "--bootstrap-expect 2",
-		"cluster-name: berlin; witness-address: w":    "--join HOST --witness-address w --cluster-name berlin",
-		"backup: /mnt/my nas; backup-interval: 5s":    "--join HOST --user-id 998",
-		"backup: /srv/nas; backup-retention: 30":      "--join HOST --allow-write /srv/nas --user-id 998",
-		"backup: s3://bucket/a; backup-interval: 10s": "--join HOST",
+		"name: a":                                        "--join HOST",
+		"join: b; K3S=true":                              "--join HOST --k3s",
+		"gossip-address: 0.0.0.0:2382":                   "--join HOST",
+		"gossip-address: 0.0.0.0:3382":                   "--join HOST:3382",
+		"bootstrap-expect: 1":                            "--join HOST",
+		"bootstrap-expect: 3; join: [a, b]":              "--bootstrap-expect 3 --join a,b",
+		"bootstrap-expect: 3; RESTORE_FROM=/mnt/nas":     "--join HOST",
+		"bootstrap-expect: 2; expect-witness: true":      "--bootstrap-expect 2 --expect-witness",
+		"bootstrap-expect: 2; expect-witness: false":     "--bootstrap-expect 2",
+		"cluster-name: berlin; witness-address: w":       "--join HOST --witness-address w --cluster-name berlin",
+		"quota-backend-bytes: 4GB; snapshot-count: 5":    "--join HOST --quota-backend-bytes 4GB",
+		"ui: false; experimental-max-learners: 2":        "--join HOST --max-learners 2 --ui=false",
+		"auto-compaction-retention: 1h; enable-v2: true": "--join HOST --auto-compaction-retention 1h",
+		"backup: /mnt/my nas; backup-interval: 5s":       "--join HOST --user-id 998",
+		"backup: /srv/nas; backup-retention: 30":         "--join HOST --allow-write /srv/nas --user-id 998",
+		"backup: s3://bucket/a; backup-interval: 10s":    "--join HOST",
 	} {
 		c, _ := installed(t, strings.Split(lines, "; ")...)
 		c.Owner = &safefile.Owner{UID: 998}
@@ -77,6 +80,26 @@ func TestNextBoardFlags(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}
 	}
+}
+
+func TestNextNodeGetsClientTLS(t *testing.T) {
+	const (
+		mutual = "; auto-tls: true; client-cert-auth: true"
+		files  = "; cert-file: /pki/a.crt; key-file: /pki/a.key; ca-file: /pki/ca.crt"
+	)
+	texts := map[string]string{}
+	for name, lines := range map[string]string{
+		"all addresses":      "listen-client-urls: https://0.0.0.0:2379; advertise-client-urls: https://a:1" + mutual,
+		"the node's address": "listen-client-urls: https://10.0.0.1:2379,https://localhost:2379,unix:///s" + mutual,
+		"k3s":                "k3s: true; listen-client-urls: https://127.0.0.1:2379" + mutual,
+		"k3s, and others":    "k3s: true; listen-client-urls: https://0.0.0.0:2379" + mutual,
+		"files":              "listen-client-urls: https://[::]:2379" + files,
+	} {
+		c, out := installed(t, strings.Split(lines, "; ")...)
+		c.printNextBoard(&cluster.Report{Members: make([]cluster.MemberReport, 1)}, "SECRET")
+		texts[name] = withoutHost(out.String())
+	}
+	golden.Cases(t, texts)
 }
 
 // A board that may use none of its present interfaces must not name the address of another one.

@@ -80,6 +80,7 @@ func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool) string {
 	return strings.Join([]string{
 		"To join the cluster, get TOKEN from limpet token show on one of its nodes, and run: " +
 			"LIMPET_TOKEN=TOKEN " + command + flags,
+		"If its members use TLS or other settings, run the command that limpet member add-node prints there instead",
 		"To rehearse a restore, add --backup=",
 	}, ". ")
 }

@@ -76,6 +76,11 @@ func addNode(c *cli.Context, _ []string) error {
 	if backup := b.report.Backup; backup != nil && filepath.IsAbs(backup.Place) && !c.Bool("agent") {
 		b.say("First mount the disk of %s on the new machine.\n%s", backup.Place, finding.SameBackupDisk)
 	}
+	if !c.Bool("agent") {
+		for _, step := range ch.JoinSteps() {
+			b.say("%s", step)
+		}
+	}
 	return program.PrintResult(c, map[string]string{"command": line},
 		"Run this on %s, and keep it secret:\n%s\n", where, indented(line))
 }
@@ -87,7 +92,7 @@ func (b *board) joinLine(ch *change.Change, showsToken bool) (shell.Command, err
 	if showsToken {
 		text = token.Reveal()
 	}
-	return shell.New("sh", "install.sh").With(ch.JoinFlags(b.report)...).Set("LIMPET_TOKEN", shell.Literal(text)), err
+	return ch.JoinCommand(b.report, text, true), err
 }
 
 // freeNodeName deletes the password of a lost server's Node.

@@ -36,6 +36,7 @@ func (b *board) nextCommands(ctx context.Context) (lines []string, err error) {
 			return nil, err
 		}
 		line, err := now.joinLine(ch, printer.IsTerminal(os.Stdout))
+		lines = append(lines, ch.JoinSteps()...)
 		return append(lines, "Migrate each other server with this command; limpet token show prints the secret token:",
 			indented(line.String())), err
 	}

@@ -29,7 +29,12 @@ func (r *Report) assessDifferences() {
 		return
 	}
 	r.assessClocks(known)
-	for _, flag := range slices.Sorted(maps.Keys(known[0].Health.Settings)) {
+	r.assessOpenMembers(known)
+	flags := map[string]string{} // an older release reports fewer
+	for _, m := range known {
+		maps.Copy(flags, m.Health.Settings)
+	}
+	for _, flag := range slices.Sorted(maps.Keys(flags)) {
 		differences := differenceText(known, func(m MemberReport) string { return m.Health.Settings[flag] })
 		if differences != "" {
 			r.add(finding.SettingsDiffer.New("The members differ in --" + flag + ": " + differences +
@@ -47,6 +52,36 @@ func (r *Report) assessDifferences() {
 	if expected > 1 && voters > expected {
 		r.add(finding.MoreVoters.New(fmt.Sprintf("%d nodes vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
+}
+
+// assessOpenMembers names the members through which a client gets around the certificates that another one requires.
+func (r *Report) assessOpenMembers(boards []MemberReport) {
+	closed := slices.IndexFunc(boards, requiresCertificates)
+	if closed < 0 || r.servesK3s() { // see assessSecurity
+		return
+	}
+
+	for _, m := range boards {
+		if len(m.Health.OpenURLs) > 0 {
+			text := fmt.Sprintf("Every user who reaches %s on %s can read and change all keys, although %s requires "+
+				"client certificates.", m.Health.OpenURLs[0], m.label(), boards[closed].label())
+			r.add(finding.MemberOpen.About(m.label(), text))
+		}
+	}
+}
+
+// requiresCertificates reports whether the member serves no client without a certificate.
+func requiresCertificates(m MemberReport) bool {
+	if len(m.Health.OpenURLs) > 0 {
+		return false
+	}
+	if value, isReported := m.Health.Settings["client-cert-auth"]; isReported {
+		return value == "true"
+	}
+
+	// Releases up to v0.7.0 do not report that setting, and those before v0.5.0 do not report their open URLs.
+	hasTLS := slices.ContainsFunc(m.ClientURLs, func(url string) bool { return strings.HasPrefix(url, "https:") })
+	return hasTLS && strings.TrimPrefix(m.Version, "v") >= "0.5"
 }
 
 // differenceText returns the values with their members, such as "v1 on a and b, v2 on c"; empty if all values are the

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net"
 	"path/filepath"
-	"strings"
 	"time"
 
 	_ "google.golang.org/grpc/encoding/gzip"
@@ -249,19 +248,6 @@ const (
 	GRPCWire    = "wire"
 	GRPCClassic = "classic"
 )
-
-// SharedSettings returns the values of the Shared flags, by their names. It leaves out options after a comma, since
-// those of --auth-token name the files of keys.
-func (c *Start) SharedSettings() map[string]string {
-	shared := map[string]string{}
-	for _, f := range FlagsOf(&c.Config) {
-		if f.Is(Shared) {
-			shared[f.Name], _, _ = strings.Cut(f.Text(), ",")
-		}
-	}
-	shared["cluster-name"] = cmp.Or(c.ClusterName, "(none)") // an empty value is not compared
-	return shared
-}
 
 // SnapshotDir returns the folder of this member's snapshots.
 func SnapshotDir(c *Config) backup.Dir {

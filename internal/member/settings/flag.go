@@ -22,14 +22,16 @@ const (
 	NotShipped   // the backup leaves the flag out; for example, a restore must not put the recovery key on a board
 	FormsCluster // it says how a cluster is formed, so a restore leaves it out
 	OfBoard      // a restore leaves it out on another board
-	// Shared flags should be equal on all members, or the cluster behaves differently depending on who leads or who is
-	// asked. Timeouts are not shared: a slow board may need longer ones.
-	Shared
+	// OfCluster flags should be alike on all members, or the cluster behaves differently depending on who leads or who
+	// is asked. The command for the next node carries them, and doctor compares them. Every other flag is the node's
+	// own. So are timeouts, since a slow board may need longer ones, and the backup's flags, which members pass on.
+	OfCluster
 
 	// Path is a file or folder that the backup does not take along. The token in use may be another than the one in
 	// its file, and the recovery key does not belong into the backup that it opens.
 	Path
 	KeyFile       // the path of a key or certificate, which an encrypted backup takes along
+	ListenURLs    // the URLs of an OfCluster flag, whose hosts are the node's own
 	Bytes         // a number that may have a unit such as MiB
 	Seconds       // a duration for which etcd takes a number of seconds
 	Milliseconds  // the same for milliseconds

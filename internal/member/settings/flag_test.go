@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"maps"
 	"math/bits"
 	"slices"
 	"strings"
@@ -17,8 +16,8 @@ func TestEachFlagHasOneClass(t *testing.T) {
 		if mustBeSecret && !f.Is(Secret) {
 			t.Errorf("--%s must be Secret", f.Name)
 		}
-		if f.Is(Secret) && f.Is(Shared) {
-			t.Errorf("--%s is Secret, but findings show Shared values", f.Name)
+		if f.Is(Secret) && f.Is(OfCluster) {
+			t.Errorf("--%s is Secret, but findings show OfCluster values", f.Name)
 		}
 	}
 }
@@ -38,19 +37,5 @@ func TestSecrets(t *testing.T) {
 	c.Snapshots.S3.AccessKey, c.Snapshots.S3.SecretKey, c.Snapshots.S3.SessionToken = "e", "f", "g"
 	if got := strings.Join(slices.Sorted(slices.Values(c.Secrets())), ""); got != "abcdefg" {
 		t.Errorf("got the secrets %q, want abcdefg", got)
-	}
-}
-
-// TestSharedSettings checks the spelling of the values, which members of earlier releases compare with their own.
-func TestSharedSettings(t *testing.T) {
-	c := Start{Config: DefaultConfig()}
-	c.Login.Token = "jwt,priv-key=/key"
-	want := map[string]string{
-		"quota-backend-bytes": "2147483648", "max-request-bytes": "1572864", "max-txn-ops": "128",
-		"auto-compaction-mode": "periodic", "auto-compaction-retention": "0", "auth-token": "jwt",
-		"cluster-name": "(none)",
-	}
-	if got := c.SharedSettings(); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }

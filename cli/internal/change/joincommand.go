@@ -1,0 +1,151 @@
+package change
+
+import (
+	"cmp"
+	"maps"
+	"net"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"limpet/cli/internal/k3s"
+	"limpet/cli/serverflags"
+	"limpet/cluster"
+	"limpet/internal/localnet"
+	"limpet/internal/member/settings"
+	"limpet/internal/shell"
+	"limpet/server"
+	"limpet/server/clientport"
+)
+
+// k3sUserID is the ID that install.sh --k3s gives to the service's user.
+const k3sUserID = 800
+
+// JoinCommand returns the command that installs a further member of the running cluster with the report r. With
+// forK3s, it has --k3s even if this member lacks that setting.
+func (c *Change) JoinCommand(r *cluster.Report, token string, forK3s bool) shell.Command {
+	c.old.BootstrapExpect = 0
+	c.old.K3s = c.old.K3s || forK3s
+	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
+
+	flags, _ := c.nextBoardFlags()
+	return shell.New("sh", "install.sh").With(flags...).Set("LIMPET_TOKEN", shell.Literal(token))
+}
+
+// JoinSteps returns a sentence for each part of the cluster's settings that the command for the next node cannot carry.
+func (c *Change) JoinSteps() (steps []string) {
+	values := map[string]string{}
+	for _, f := range settings.Carried(c.old) {
+		values[f.Name] = f.Text()
+		if !f.Is(settings.ListenURLs) {
+			continue
+		}
+		if _, hosts := withoutOwnHosts(f.Text()); len(hosts) > 0 {
+			steps = append(steps, "In --"+f.Name+", the command below has 127.0.0.1 in place of "+
+				strings.Join(hosts, " and ")+". Put in the new node's address.")
+		}
+	}
+
+	if files := slices.Sorted(maps.Keys(serverflags.KeyFiles(values))); len(files) > 0 {
+		steps = append(steps, "Copy these files to the same paths on the new node: "+shell.Line(files...)+
+			". A certificate must be valid for that node, and the user limpet must be able to read the files.")
+	}
+	return steps
+}
+
+// nextBoardFlags returns the flags of install.sh for the next board, and how many boards the cluster should have. They
+// have no backup settings: the board gets those from its cluster, and a line may be run again after they have changed.
+func (c *Change) nextBoardFlags() (flags []string, boards int) {
+	flags, boards = []string{"--join", c.joinAddress()}, 3
+	if c.old.BootstrapExpect > 1 && installer("RESTORE_FROM") == "" { // after a restore, the cluster exists already
+		flags, boards = []string{"--bootstrap-expect", strconv.Itoa(c.old.BootstrapExpect)}, c.old.BootstrapExpect
+		if c.old.ExpectWitness {
+			flags = append(flags, "--expect-witness")
+		}
+		if len(c.old.Join) > 0 {
+			flags = append(flags, "--join", strings.Join(c.old.Join, ","))
+		}
+	}
+	if c.old.WitnessAddress != "" {
+		flags = append(flags, "--witness-address", c.old.WitnessAddress)
+	}
+
+	hasK3s := installer("K3S") != "" || c.old.K3s
+	flags = append(flags, c.clusterFlags(hasK3s)...)
+
+	if place := c.old.Backup.Place; filepath.IsAbs(place) && writableForBackup(place) == place {
+		flags = append(flags, "--allow-write", place)
+	}
+	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
+		if isDefault := hasK3s && c.Owner.UID == k3sUserID; !isDefault { // all boards write to that directory
+			flags = append(flags, "--user-id", strconv.Itoa(c.Owner.UID))
+		}
+	}
+	if hasK3s {
+		flags = append(flags, "--k3s")
+	}
+	return flags, boards
+}
+
+// clusterFlags returns the cluster's settings as arguments, spelled as in the configuration file.
+func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
+	stored := c.Flags()
+	ofK3s, _ := k3s.MemberSettings(new(server.DefaultConfig())) // the defaults are valid
+	hasPortOfK3s := hasK3s && stored["listen-client-urls"] == ofK3s["listen-client-urls"] && c.old.AutoTLS
+
+	for _, f := range settings.Carried(c.old) {
+		value := cmp.Or(stored[f.Name], f.Text()) // the file may have an older name of the flag
+		if f.Is(settings.ListenURLs) {
+			value, _ = withoutOwnHosts(value)
+		}
+
+		isOn, isSwitch := f.Value.(*bool)
+		switch {
+		case hasPortOfK3s && ofK3s[f.Name] == value: // --k3s sets it
+		case isSwitch && *isOn:
+			flags = append(flags, "--"+f.Name)
+		case isSwitch:
+			flags = append(flags, "--"+f.Name+"=false")
+		default:
+			flags = append(flags, "--"+f.Name, value)
+		}
+	}
+	return flags
+}
+
+// withoutOwnHosts replaces the addresses of this node in a list of URLs, and returns them as hosts. Loopback takes
+// their place, since it opens no port to another network.
+func withoutOwnHosts(list string) (_ string, hosts []string) {
+	var urls []string
+	for text := range strings.SplitSeq(list, ",") {
+		u, err := url.Parse(text)
+		if err == nil && !clientport.IsSocket(u) {
+			ip := net.ParseIP(u.Hostname())
+			if ip.IsGlobalUnicast() || ip.IsLinkLocalUnicast() {
+				hosts = append(hosts, u.Hostname())
+				text = u.Scheme + "://127.0.0.1:" + u.Port()
+			}
+		}
+		text = strings.Replace(text, "//localhost:", "//127.0.0.1:", 1) // the port can be opened only once
+		if !slices.Contains(urls, text) {
+			urls = append(urls, text)
+		}
+	}
+	return strings.Join(urls, ","), hosts
+}
+
+// OwnHost returns the address at which other boards reach this one.
+func (c *Change) OwnHost() string {
+	limit, _ := localnet.ParseLimit(c.old.PeerInterfaces) // the settings were checked
+	return localnet.New(nil, limit).OwnHost()
+}
+
+func (c *Change) joinAddress() string {
+	host := c.OwnHost()
+	if _, port, _ := net.SplitHostPort(c.old.GossipAddress); port != "" && port != settings.GossipPort {
+		return net.JoinHostPort(host, port)
+	}
+	return host
+}

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/server"
+)
+
+func memberAddNodeCommand() *cli.Command {
+	return &cli.Command{
+		Name: "add-node", Usage: "print the command that installs a further member",
+		Description: "The command has the cluster's settings and its secret token. For k3s, use limpet k3s add-node.",
+		Flags:       []cli.Flag{printer.OutputFlag()},
+		Action:      program.WithArguments(0, 0, memberAddNode),
+	}
+}
+
+func memberAddNode(c *cli.Context, _ []string) error {
+	node, err := change.FindNode()
+	if node == nil {
+		return cmp.Or(err, errors.New("no member is installed on this machine: run the command on a node of the "+
+			"cluster. If you start members by hand, give the new one their flags, the token and --join"))
+	}
+	token, err := server.StoredToken(node.Config.DataDir)
+	if err != nil {
+		return err
+	}
+	report, err := node.Report(c.Context)
+	if err != nil {
+		return err
+	}
+	if report.Leader == "" {
+		return errors.New("the cluster has no leader, so no node can join: run limpet doctor")
+	}
+	ch, err := change.Begin(change.InstalledFile(), io.Discard, io.Discard)
+	if err != nil {
+		return err
+	}
+
+	line := ch.JoinCommand(report, token.Reveal(), false).String()
+	steps := append(ch.JoinSteps(), "Run this on the new node, and keep it secret:")
+	return program.PrintResult(c, map[string]string{"command": line}, "%s\n\n    %s\n", strings.Join(steps, "\n"), line)
+}
