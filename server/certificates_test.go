@@ -91,6 +91,22 @@ func askHTTP(t *testing.T, at, path string, cfg *tls.Config) (string, error) {
 	return string(body), err
 }
 
+// TestSocketInDataDirectory starts a member as the integration tests of Kubernetes start etcd.
+func TestSocketInDataDirectory(t *testing.T) {
+	cfg := newConfig(t)
+	cfg.DataDir = sim.TempDir(t)
+	socket := "unix://" + filepath.Join(cfg.DataDir, "etcd.sock")
+	cfg.ListenClientURLs = append(cfg.ListenClientURLs, socket)
+
+	for range 2 { // a new member, and one with data
+		m := start(t, cfg)
+		if err := askGRPC(t, socket, nil); err != nil {
+			t.Error(err)
+		}
+		m.stop()
+	}
+}
+
 // TestClientListeners checks that one member serves clients over TCP and socket files, with and without TLS,
 // and on one port with both. The certificate comes from files, as with etcd's flags.
 func TestClientListeners(t *testing.T) {

@@ -140,13 +140,13 @@ func StrayFiles(path string) (names []string) {
 }
 
 // IsStray reports whether a member may begin beside e. A visible folder or a database may have the data that the
-// operator expects to be served.
+// operator expects to be served. A socket has none, and may be the member's own client port.
 func IsStray(e os.DirEntry) bool {
 	name := e.Name()
 	if isLimpetFile(name) || name == "db" || filepath.Ext(name) == ".db" {
 		return false
 	}
-	return e.Type().IsRegular() || strings.HasPrefix(name, ".")
+	return e.Type().IsRegular() || e.Type() == os.ModeSocket || strings.HasPrefix(name, ".")
 }
 
 // mainName returns the name of the file to which a temporary file, a copy or a damaged version belongs.
