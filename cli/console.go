@@ -93,6 +93,8 @@ type consoleWay struct {
 	URL         string `json:"url"`              // with the code, if there is one
 	Code        string `json:"code,omitempty"`
 	Fingerprint string `json:"certificate_sha256,omitempty"`
+
+	NeedsCertificate bool `json:"needs_certificate,omitempty"` // only a browser with a client certificate opens URL
 }
 
 func newConsoleWay(access *server.ConsoleAccess, login sshLogin) (*consoleWay, error) {
@@ -102,6 +104,7 @@ func newConsoleWay(access *server.ConsoleAccess, login sshLogin) (*consoleWay, e
 		return nil, err
 	}
 	way := &consoleWay{Code: access.Code, Fingerprint: access.Fingerprint}
+	way.NeedsCertificate = access.NeedsCertificate && access.OwnURL == "" && u.Scheme != "http" && u.Scheme != "unix"
 	page := &url.URL{Scheme: strings.Replace(u.Scheme, "unix", "http", 1), Host: u.Host, Path: ops.ConsolePath}
 	ip := net.ParseIP(u.Hostname())
 	listensOnAll := u.Hostname() == "" || ip.IsUnspecified()
@@ -143,7 +146,22 @@ run limpet console again. If you used install.sh, run as root:
     limpet config set --restart --ui-address :2384
 `
 
+const consoleCertificateHint = `The client port requires a certificate, which a browser lacks. Give the console its
+own port, with TLS and a login: add --ui-address :2384 to the member's settings, and
+restart it. If you used install.sh, run as root:
+
+    limpet config set --restart --ui-address :2384
+    limpet console
+
+To give your browser a certificate instead, see limpet help security/browsers.
+`
+
 func (way *consoleWay) print(w io.Writer) error {
+	if way.NeedsCertificate {
+		_, err := io.WriteString(w, consoleCertificateHint)
+		return err
+	}
+
 	var text strings.Builder
 	if way.Tunnel != "" {
 		fmt.Fprintf(&text, "On your laptop, run this and leave it running:\n\n    %s\n\n", way.Tunnel)

@@ -7,6 +7,33 @@ import (
 	"limpet/server"
 )
 
+// TestConsoleBehindCertificates checks that the text has no address that a browser cannot open.
+func TestConsoleBehindCertificates(t *testing.T) {
+	for _, c := range []struct {
+		client, own string
+		wantAddress bool
+	}{
+		{"https://0.0.0.0:2379", "", false},
+		{"unixs:///run/limpet.sock", "", false},
+		{"https://0.0.0.0:2379 http://localhost:2", "", true},
+		{"https://0.0.0.0:2379", "https://:2384", true},
+	} {
+		access := &server.ConsoleAccess{ClientURLs: strings.Fields(c.client), OwnURL: c.own, NeedsCertificate: true}
+		way, err := newConsoleWay(access, sshLogin{host: "board1", port: "22"})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		var text strings.Builder
+		if err := way.print(&text); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(text.String(), way.URL) != c.wantAddress || way.NeedsCertificate == c.wantAddress {
+			t.Errorf("%+v: got %+v and:\n%s", c, way, &text)
+		}
+	}
+}
+
 func TestConsoleWays(t *testing.T) {
 	t.Setenv("SUDO_USER", "pi")
 	t.Setenv("SSH_CONNECTION", "192.168.1.9 50000 192.168.1.5 2222")

@@ -131,6 +131,8 @@ type ConsoleAccess struct {
 	Code       string   `json:"code,omitempty"`    // for one login at OwnURL
 	// Fingerprint is the SHA-256 of the certificate at OwnURL, if the member has made that itself.
 	Fingerprint string `json:"fingerprint,omitempty"`
+	// NeedsCertificate means that the https ones among ClientURLs require a client certificate.
+	NeedsCertificate bool `json:"needs_certificate,omitempty"`
 }
 
 // consoleAccess answers limpet console. Each answer has a new code.
@@ -158,6 +160,7 @@ func (a *adminServer) newConsoleAccess() (*ConsoleAccess, error) {
 	if len(access.ClientURLs) == 0 {
 		access.ClientURLs = a.cfg.ListenClientURLs
 	}
+	access.NeedsCertificate = a.cfg.ClientTLS.ClientAuth || a.cfg.ClientTLS.TrustedCA != ""
 	if own.issuer != nil {
 		cert, err := own.issuer.Certificate(nil)
 		if err != nil {
