@@ -96,7 +96,8 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 	}
 }
 
-// writeCertAndKey writes PREFIX.key, and then PREFIX.crt.
+// writeCertAndKey writes PREFIX.key, and then PREFIX.crt. Root gives them to the owner of the directory, so that a user
+// of sudo can copy them from there.
 func writeCertAndKey(prefix string, cert, key []byte, force bool) error {
 	for _, file := range []string{prefix + ".key", prefix + ".crt"} {
 		if err := CheckWritable(file, force); err != nil {
@@ -106,7 +107,16 @@ func writeCertAndKey(prefix string, cert, key []byte, force bool) error {
 	if err := safefile.Write(prefix+".key", key); err != nil {
 		return err
 	}
-	return writePublicFile(prefix+".crt", cert)
+	if err := writePublicFile(prefix+".crt", cert); err != nil {
+		return err
+	}
+
+	owner, err := safefile.OwnerOf(filepath.Dir(prefix + ".key"))
+	if owner != nil { // FAT and NFS may refuse that, and the files are still usable
+		_ = os.Lchown(prefix+".key", owner.UID, owner.GID)
+		_ = os.Lchown(prefix+".crt", owner.UID, owner.GID)
+	}
+	return err
 }
 
 // CheckWritable returns an error if the file exists, unless force is set, or if its folder cannot be read.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -34,6 +35,29 @@ func addRefusals(s *golden.Transcript, command string, lines ...string) {
 	for _, line := range lines {
 		_, err := limpet(strings.Fields(command + " " + line)...)
 		s.AddRefusal(command+" "+line, err)
+	}
+}
+
+func TestCertBelongsToOwnerOfDirectory(t *testing.T) {
+	cleanEnv(t)
+	home := sim.TempDir(t)
+	want := os.Geteuid()
+	if want == 0 { // as with sudo
+		want = 1234
+		if err := os.Chown(home, want, want); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	mustRun(t, "cert", "client", "--data-dir", tokenDir(t), "--cn", "app", "--out", filepath.Join(home, "app"))
+	for name, mode := range map[string]os.FileMode{"app.key": 0o600, "app.crt": certMode} {
+		info, err := os.Stat(filepath.Join(home, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := int(info.Sys().(*syscall.Stat_t).Uid); got != want || info.Mode() != mode {
+			t.Errorf("%s: got the owner %d and %v, want %d and %v", name, got, info.Mode(), want, mode)
+		}
 	}
 }
 
