@@ -79,6 +79,7 @@ var testedElsewhere = map[string]string{
 	"three-servers.md": "TestThreeServersTutorial in e2e/install",
 	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
 	"one-server.md":    "TestOneServerTutorial in e2e/install",
+	"small-etcd.md":    "TestSmallEtcdTutorial in e2e/install",
 	"failed-node.md":   "TestOperations, TestOnlyBoard and TestBoardDiedBesideWitness in e2e/install",
 	"theft.md":         "TestAfterATheft in e2e/install",
 	"rehearsal.md":     "TestThreeServersTutorial in e2e/install",

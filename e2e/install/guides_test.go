@@ -74,6 +74,7 @@ func TestGuides(t *testing.T) {
 		known := []string{
 			"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md", "patroni.md", "three-servers.md",
 			"monitoring.md", "rehearsal.md", "theft.md", "security.md", "one-server.md", "reference.md",
+			"small-etcd.md",
 			"places.md",
 		}
 		if doc := filepath.Base(path); !slices.Contains(known, doc) && len(blockTexts(t, doc)) > 0 {
