@@ -23,8 +23,7 @@ const (
 // largeRow measures what three members cost while a real API server writes a large site. Its writes are small, and
 // few of them meet, so the cost of each entry counts.
 func largeRow() *row {
-	r := &row{name: "large", members: threeMembers, sides: sidesWithRelease, rounds: oneRound,
-		concurrent: true, hasAPIServer: true}
+	r := &row{name: "large", members: threeMembers, sides: sidesWithRelease, rounds: oneRound, hasAPIServer: true}
 	r.addCosts("300 Nodes, 6 000 Pods and 120 CRDs, 3 members",
 		metric{id: "cpu", title: "CPU", unit: "s"},
 		metric{id: "bytes", title: "written to the devices", unit: "MB"},
