@@ -27,14 +27,22 @@ func (c *Start) MemberName() string {
 
 // HasStockName reports whether the member has the name of the machine, and that has the name of its image.
 func (c *Start) HasStockName() bool {
-	return c.MemberName() != c.Name && isStockHostname(c.MemberName())
+	osRelease, _ := os.ReadFile("/etc/os-release") // a container may have none
+	return c.MemberName() != c.Name && isStockHostname(c.MemberName(), string(osRelease))
 }
 
-// stockHostname matches the host names of images for boards. Two boards with the same one need not be related.
+// stockHostname matches the host names of system images. Two boards with the same one need not be related.
 var stockHostname = regexp.MustCompile(`^(localhost|raspberrypi|dietpi|armbian|debian|ubuntu|fedora|alpine|archlinux|alarm|openwrt|linux|jetson|beaglebone|pine64|rock64|rockpro64` +
+	`|nixos|gentoo|kali|opensuse|void|buildroot|tegra-ubuntu|nvidia-desktop|\(none\)` +
 	`|(orange|banana|nano)pi[a-z0-9-]*|(rockpi|rock)-?[0-9][a-z][a-z0-9-]*|(odroid|khadas|radxa|tinkerboard)[a-z0-9-]*)$`)
 
-func isStockHostname(name string) bool { return stockHostname.MatchString(strings.ToLower(name)) }
+// isStockHostname ignores the domain, which may be a default or come from DHCP. osRelease is the text of
+// os-release(5): a system that is not in the list above often has its ID as its name, or declares the name there.
+func isStockHostname(name, osRelease string) bool {
+	host, _, _ := strings.Cut(strings.ToLower(name), ".")
+	declared := regexp.MustCompile(`(?mi)^(ID|DEFAULT_HOSTNAME)=["']?` + regexp.QuoteMeta(host) + `["']?$`)
+	return stockHostname.MatchString(host) || declared.MatchString(osRelease)
+}
 
 // BoardID returns an ID of this board that stays the same with a new card; it is empty if the board has none.
 // sysfs is the path of /sys. The machine ID of systemd is no such ID: it is on the card, and copied with it.

@@ -10,11 +10,14 @@ import (
 
 // TestStockHostnames checks which host names count as the default name of an image for boards.
 func TestStockHostnames(t *testing.T) {
+	const osRelease = "ID=mylinux\nID_LIKE=like\nDEFAULT_HOSTNAME=\"my-host\"\n"
 	for name, want := range map[string]bool{
 		"raspberrypi": true, "DietPi": true, "localhost": true, "orangepizero2": true, "nanopi-r5s": true, "rock-5b": true, "rock64": true,
+		"localhost.localdomain": true, "raspberrypi.lan": true, "nixos": true, "(none)": true,
+		"mylinux": true, "my-host": true, "board3.localdomain": false, "my": false, "like": false,
 		"board3": false, "kitchen": false, "raspberrypi-3": false, "rock1": false, "rockery": false, "ubuntu2": false, "": false,
 	} {
-		if got := isStockHostname(name); got != want {
+		if got := isStockHostname(name, osRelease); got != want {
 			t.Errorf("%q: got %v, want %v", name, got, want)
 		}
 	}
