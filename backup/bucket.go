@@ -20,6 +20,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/localnet"
 	"limpet/internal/proxyenv"
 	"limpet/internal/wait"
 	"limpet/textfile"
@@ -256,6 +257,9 @@ func (b *Bucket) explain(err error) error {
 	if r.StatusCode == 0 && errors.As(err, new(net.Error)) { // no answer came
 		endpoint := b.client.EndpointURL()
 		err = proxyenv.Explain(err, endpoint.Scheme, endpoint.Host)
+	}
+	if localnet.NeedsMDNS(err) {
+		return fmt.Errorf("%s: %s (%w)", at, localnet.NoMDNS, err)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("%s: the store did not answer in time: --s3-timeout allows %v for an upload or a download, "+

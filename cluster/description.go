@@ -320,6 +320,8 @@ func failureReason(err error) string {
 		return "it and this member do not accept each other's certificates: the log says why"
 	case errors.Is(err, peer.ErrSilent):
 		return othertoken.SilentPeer
+	case localnet.NeedsMDNS(err):
+		return localnet.NoMDNS
 	case errors.As(err, &dns) && dns.IsNotFound:
 		return "there is no such host"
 	case errors.As(err, &dns):

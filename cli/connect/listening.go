@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"limpet/internal/localnet"
 )
 
 // NotListeningError says that an address refuses connections. It is found before etcd's client is used, which
@@ -86,6 +88,9 @@ func dialError(endpoint string) error {
 	switch errno, _ := errors.AsType[syscall.Errno](err); errno {
 	case syscall.ECONNREFUSED, syscall.ENOENT, syscall.EACCES, syscall.ENETUNREACH, syscall.EHOSTUNREACH:
 		return errno
+	}
+	if localnet.NeedsMDNS(err) {
+		return errors.New(localnet.NoMDNS)
 	}
 	if dns, ok := errors.AsType[*net.DNSError](err); ok && dns.IsNotFound {
 		return errors.New("no such host")

@@ -7,6 +7,8 @@ import (
 	"net"
 	"strings"
 	"syscall"
+
+	"limpet/internal/localnet"
 )
 
 // Explain returns in words why no link could be made. The text stays the same from one attempt to the next.
@@ -22,6 +24,8 @@ func Explain(err error) string {
 		return "the invite is not from this cluster, or its token was replaced: create a new invite"
 	case isAlert, errors.As(err, new(tls.RecordHeaderError)):
 		return "this is not the peer port of a limpet with a token"
+	case localnet.NeedsMDNS(err):
+		return localnet.NoMDNS
 	case errors.As(err, new(*net.DNSError)):
 		return "the name could not be looked up"
 	case errors.Is(err, syscall.ECONNREFUSED):

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/proxyenv"
 )
 
@@ -116,6 +117,8 @@ func failureReason(err error) string {
 	var request *url.Error
 	var errno syscall.Errno
 	switch {
+	case localnet.NeedsMDNS(err):
+		return localnet.NoMDNS
 	case errors.As(err, new(*net.DNSError)):
 		return "the name of its host, or of the proxy, cannot be looked up"
 	case errors.As(err, new(*tls.CertificateVerificationError)):
