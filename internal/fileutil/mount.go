@@ -83,6 +83,18 @@ func Resolve(dir string) string {
 	return resolveLinks(dir, dir)
 }
 
+// ClosedParent returns the first directory on the way to dir that canEnter refuses, or "".
+func ClosedParent(dir string, canEnter func(parent string) bool) string {
+	parent := "/"
+	for name := range strings.SplitSeq(filepath.Dir(Resolve(dir)), "/") {
+		parent = filepath.Join(parent, name)
+		if !canEnter(parent) {
+			return parent
+		}
+	}
+	return ""
+}
+
 // mountPoints returns the set of paths at which something is mounted.
 func mountPoints(root string) map[string]bool {
 	mounts := readColumns(filepath.Join(root, "proc/self/mountinfo"), 5)
@@ -110,8 +122,9 @@ func resolveLinks(path, dir string) string {
 	if err == nil {
 		return target
 	}
-	if link, _ := os.Readlink(path); filepath.IsAbs(link) && errors.Is(err, os.ErrNotExist) {
-		return filepath.Clean(link) // its target may be on the missing disk
+	isOutOfReach := errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission)
+	if link, _ := os.Readlink(path); filepath.IsAbs(link) && isOutOfReach {
+		return filepath.Clean(link) // its target may be on the missing disk, or below a closed directory
 	}
 	return filepath.Join(resolveLinks(filepath.Dir(path), dir), filepath.Base(path))
 }

@@ -10,9 +10,12 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
+	"limpet/internal/shell"
 	"limpet/safefile"
 )
 
@@ -88,6 +91,13 @@ func Inspect(path string) error {
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
+	}
+	if errors.Is(err, os.ErrPermission) {
+		canEnter := func(dir string) bool { return unix.Access(dir, unix.X_OK) == nil }
+		if parent := fileutil.ClosedParent(path, canEnter); parent != "" {
+			return fmt.Errorf("the data directory %s cannot be read: %w. Let this user enter %s: %s",
+				path, safefile.WithoutPath(err), parent, shell.Line("sudo", "chmod", "o+x", parent))
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("the data directory %s cannot be read: %w", path, safefile.WithoutPath(err))

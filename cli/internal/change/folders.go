@@ -19,6 +19,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
+	"limpet/internal/shell"
 	"limpet/safefile"
 	"limpet/server/datadir"
 )
@@ -131,6 +132,12 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 		}
 	}
 	_ = safefile.SyncDir(filepath.Dir(filepath.Clean(dir))) // root may be squashed
+
+	canEnter := func(parent string) bool { return !runAs(ctx, service, `test -d "$1" -a ! -x "$1"`, parent) }
+	if parent := fileutil.ClosedParent(dir, canEnter); parent != "" {
+		return fmt.Errorf("the service's user may enter %s. Mount the disk elsewhere, or run as root: %s",
+			parent, shell.Line("chmod", "o+x", parent))
+	}
 	used, _ := filepath.Glob(filepath.Join(dir, "cluster-*"))
 	if owner, _ := safefile.OwnerOf(dir); len(used) > 0 && owner != nil && owner.UID != service.UID && !canWrite() {
 		return fmt.Errorf("the service's user has the ID %d, which other nodes use to write to %s. Stop limpet, "+
