@@ -844,7 +844,8 @@ fail_witness() {
 	*) set -- tail "/var/log/$NAME.log" ;;
 	esac
 	as_root "$@" | tail -n 5 >&2
-	fatal "$NAME failed to start: see $*"
+	why=$(as_root "$@" | "$BIN" facts start-failure 2>/dev/null) || true
+	fatal "$NAME failed to start: ${why:-see $*}"
 }
 
 with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }

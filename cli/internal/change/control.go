@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"limpet/cli/internal/lazy"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/server"
@@ -241,6 +242,9 @@ var failureLine = lazy.Regexp(`(?m)^(limpet|panic|fatal error): .*`)
 func failureIn(log string) error {
 	if line := failureLine().FindString(log); line != "" {
 		return errors.New(strings.TrimPrefix(line, "limpet: "))
+	}
+	if failure := program.StartFailure(log); failure != "" {
+		return errors.New(failure)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/internal/bugreport"
 	"limpet/internal/finding"
 	"limpet/server"
@@ -128,6 +129,9 @@ func (s *service) command(verb string) string {
 
 // lastError returns why the last process has ended, or "" if the log does not say, or if one has served since.
 func (s *service) lastError() string {
+	if failure := program.StartFailure(strings.Join(s.log, "\n")); failure != "" && s.result != "" {
+		return failure
+	}
 	for _, line := range slices.Backward(s.log) {
 		if strings.Contains(line, "ready to serve client requests") {
 			break

@@ -27,6 +27,10 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 		// install.sh hands a program with another number over to the script of that program's release.
 		"installer":       func(*cli.Context, string, []string) (any, error) { return 1, nil },
 		"new-witness-dir": isNewWitnessDir,
+		"start-failure": func(c *cli.Context, _ string, _ []string) (any, error) {
+			journal, err := io.ReadAll(c.App.Reader)
+			return StartFailure(string(journal)), err
+		},
 	}
 	maps.Copy(facts, more)
 	app.Commands = append(app.Commands, &cli.Command{
