@@ -81,7 +81,7 @@ Environment variables:
   INSTALL_LIMPET_SKIP_START     true: do not start it now; it still starts at boot
   INSTALL_LIMPET_FORCE_RESTART  true: restart it even if nothing has changed, or if the
                                 cluster then stops because another member is down
-  INSTALL_LIMPET_FORCE_MEMORY   true: accept a data directory that is in memory
+  INSTALL_LIMPET_FORCE_MEMORY   true: accept data, settings or a service that are in memory
   INSTALL_LIMPET_SYMLINK        skip: create no etcdctl link; force: even if etcdctl exists
 
 limpet-uninstall.sh removes a member, limpet-witness-uninstall.sh a witness.
@@ -986,6 +986,7 @@ install_witness() {
 	read_invite
 	read_witness_flags "$@"
 	check_witness
+	check_lasting
 	refuse_to_stop_cluster
 	end_dry_run
 	begin_changes ''
@@ -1009,6 +1010,28 @@ install_witness() {
 }
 
 # --- the run --------------------------------------------------------------------
+
+# check_lasting looks for what the service needs besides its data, and a reboot would take away. It refuses a first
+# installation, and warns at a later run.
+check_lasting() {
+	[ -z "$FORCE_MEMORY" ] || return 0
+	set -- "/etc/$NAME" "${SERVICE_FILE%/*}" "$BIN_DIR"
+	[ -n "$WITNESS" ] || set -- "$@" "/var/lib/$NAME.site"
+	[ -z "$WITH_K3S" ] || set -- "$@" /etc/rancher/k3s
+	id "$SERVICE_USER" >/dev/null 2>&1 || set -- "$@" /etc/passwd
+	lost=''
+	for path; do
+		[ -z "$(fact memory "$path")" ] || lost="${lost:+$lost, }$path"
+	done
+	[ -n "$lost" ] || return 0
+
+	lost="what this script writes to $lost is in memory, and would be lost at the next boot"
+	if [ -e "$SERVICE_FILE" ]; then
+		warn "$lost"
+	else
+		fatal "$lost. Keep these directories on a disk and have the system create the user $SERVICE_USER, turn off its read-only mode, or set INSTALL_LIMPET_FORCE_MEMORY=true. Nothing was changed"
+	fi
+}
 
 # begin_changes refuses a downgrade, records the state before this run, and makes the user and the directory of the
 # settings. $1 is the backup destination, or empty.
@@ -1091,6 +1114,7 @@ main() {
 		[ -z "$TO_RESTORE" ] || fatal "nothing was restored or changed"
 		fatal "invalid settings; the service was not changed. See install.sh --help"
 	fi
+	check_lasting
 	[ -z "$WITH_K3S" ] || prepare_k3s
 	refuse_to_stop_cluster "$@"
 	end_dry_run "$@"

@@ -201,6 +201,8 @@ var (
 			Run("sudo du -xh --max-depth=3 /var | sort -h | tail")
 	UnsafeMount = declare("unsafe-mount", Disk, Warning).
 			Advise("Put the data directory on a disk with ext4, xfs or f2fs.")
+	SetupInMemory = UnsafeMount.Advise("Keep its directory on a disk, or turn off the system's read-only mode. " +
+		"Then repeat the installation or the change.")
 	VolatileWitness = UnsafeMount.saying("The witness's data directory seems to be in memory, or is mounted without " +
 		"syncs. In a power cut, it can lose its vote and acknowledged writes.")
 	DiskUnknown = declare("disk-unknown", Disk, Note).Unknown().

@@ -67,6 +67,9 @@ func (c *Change) check(ctx context.Context, o Options) error {
 		return c.checkDataStays(o)
 	}
 	c.warnOfBackup(o)
+	if layer := disks.Of(c.file).Memory; layer != "" && !o.ByInstaller {
+		c.warn("%s is in memory (%s), so this change is lost at the next boot", c.file, layer)
+	}
 	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}

@@ -179,6 +179,7 @@ func (e *examination) examineMember() {
 		e.checkConfig(finding.Warning)
 		e.checkRestartPending()
 		e.checkRunningService()
+		e.checkLasting()
 		if e.config != nil {
 			sharedbackup.Apply(e.config, e.file)
 		}
