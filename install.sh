@@ -658,9 +658,10 @@ restore() {
 
 # --- the service ----------------------------------------------------------------
 
-# service_file prints one of the files that belong to the program's version.
+# service_file prints one of the files that belong to the program's version. Only root can find out which parts of the
+# sandbox this system supports.
 service_file() {
-	"$BIN" service ${WITNESS:+--witness} --name "$NAME" --bin "$BIN" --config-file "$CONFIG" --user "$SERVICE_USER" --systemd-dir "$UNIT_DIR" "$1"
+	as_root "$BIN" service ${WITNESS:+--witness} --name "$NAME" --bin "$BIN" --config-file "$CONFIG" --user "$SERVICE_USER" --systemd-dir "$UNIT_DIR" "$1"
 }
 
 # put_file writes a file of the service if it is another than the one there.
@@ -1011,6 +1012,15 @@ install_witness() {
 
 # --- the run --------------------------------------------------------------------
 
+# check_systemd refuses a first installation if systemd is too old for the unit.
+check_systemd() {
+	[ "$INIT" = systemd ] && [ ! -e "$SERVICE_FILE" ] || return 0
+	have=$(systemctl --version | sed -n '1s/^systemd \([0-9][0-9]*\).*/\1/p')
+	if [ "${have:-237}" -lt 237 ]; then
+		fatal "the service needs systemd 237 or newer, and this system has $have. Upgrade the system, or run limpet with a unit of your own. Nothing was changed"
+	fi
+}
+
 # check_lasting looks for what the service needs besides its data, and a reboot would take away. It refuses a first
 # installation, and warns at a later run.
 check_lasting() {
@@ -1100,6 +1110,7 @@ main() {
 		fatal "--recovery-key-file and the other restore flags need --restore-from"
 	fi
 	set_up
+	check_systemd
 	FIRST=''
 	as_root test -e "$CONFIG" || FIRST=true
 	get_program

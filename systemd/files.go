@@ -4,8 +4,10 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"text/template"
 )
@@ -56,6 +58,10 @@ type Service struct {
 
 	SendsFiles bool // backup-include or k3s is set
 	Witness    bool // the service runs a witness; Config has its variables
+
+	// Links has the targets of those StateDirs that are symbolic links, by name. StateDirectory= refuses a link.
+	Links               map[string]string
+	LacksUserNamespaces bool // PrivateUsers= would fail
 }
 
 // safeWord matches words that need no quotes, neither in a unit nor in a shell.
@@ -93,9 +99,19 @@ func (s Service) File(kind string) (string, error) {
 // ExitRemoved returns the constant ExitRemoved, for the templates.
 func (s Service) ExitRemoved() int { return ExitRemoved }
 
+// StateDirs returns the names of the directories in /var/lib that the service manager creates: all but the Links.
+func (s Service) StateDirs() []string {
+	names := []string{s.Name}
+	if !s.Witness {
+		names = append(names, s.Name+".site") // there a member remembers its cluster, in case its data is deleted
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return s.Links[name] != "" })
+}
+
 // Home reports whether the service uses a file or folder that ProtectHome of systemd would hide.
 func (s Service) Home() bool {
-	for _, path := range append(append([]string{s.Bin, s.Config, s.Data}, s.Writes...), s.Reads...) {
+	paths := slices.Concat([]string{s.Bin, s.Config, s.Data}, s.Writes, s.Reads)
+	for _, path := range slices.AppendSeq(paths, maps.Values(s.Links)) {
 		for _, home := range []string{"/home/", "/root/", "/run/user/"} {
 			if strings.HasPrefix(path, home) {
 				return true

@@ -17,6 +17,7 @@ func TestFiles(t *testing.T) {
 	for kind, wants := range map[string][]string{
 		Unit: {
 			"ExecStart=/opt/bin/limpet server --config-file /etc/limpet-b/config.yaml\n", "StateDirectory=limpet-b\n", "User=limpet\n",
+			"\n\nStateDirectory=limpet-b\nStateDirectory=limpet-b.site\n", "PrivateUsers=yes\n",
 			"ReadWritePaths=-/mnt/card/limpet\nReadWritePaths=-/mnt/log\n", "ProtectHome=yes\n",
 		},
 		OpenRC: {
@@ -93,6 +94,9 @@ func TestAccess(t *testing.T) {
 		{Service{Writes: []string{"/mnt/card", "/mnt/log"}}, "[Service]\nReadWritePaths=-/mnt/card\nReadWritePaths=-/mnt/log\n"},
 		{Service{Reads: []string{"/home/a/tls.crt"}}, "[Service]\nProtectHome=read-only\n"},
 		{Service{SendsFiles: true}, "[Unit]\nWants=limpet-backup-files.timer\n[Service]\n"},
+		{Service{LacksUserNamespaces: true}, "[Service]\nPrivateUsers=no\n"},
+		{Service{Links: map[string]string{"limpet": "/home/ssd"}}, "[Service]\nStateDirectory=\n" +
+			"StateDirectory=limpet.site\nReadWritePaths=-/var/lib/limpet\nProtectHome=read-only\n"},
 		{Service{}, ""},
 	} {
 		s := c.service

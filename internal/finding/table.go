@@ -24,6 +24,7 @@ var (
 	ServiceFailed      = declare("service-failed", Members, Critical).follows(startObstacles...)
 	ServiceRuns        = declare("service-runs", Members, OK)
 	ServiceDisabled    = declare("service-disabled", Members, Warning).Advise("Enable it.")
+	SandboxReduced     = declare("sandbox-reduced", Members, Note)
 	WitnessVotes       = declare("witness-votes", Quorum, OK)
 	WitnessMissesBoard = declare("witness-misses-board", Quorum, Warning).Advise("Run limpet doctor on that node.")
 	K3sCutOff          = declare("k3s-cut-off", Clients, Warning)

@@ -138,7 +138,7 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 	hasSource := hasMember(from) && !datadir.CanMoveTo(from)
 	hasTarget := hasMember(to) && !datadir.CanMoveTo(to)
 	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
-	isGone := c.Service != nil && !isPrepared && from != "/var/lib/"+c.Service.Name
+	isGone := c.Service != nil && !isPrepared && !c.Service.createsDir(from)
 	isRefused := sourceErr != nil && datadir.CanMoveTo(from)
 	isAway := isGone || isRefused || fileutil.MissingMount("/", from, fileutil.EmptyParent) != ""
 	switch {

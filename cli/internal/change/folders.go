@@ -47,7 +47,7 @@ func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
 		return nil
 	}
 	defer syscall.Umask(syscall.Umask(0o022)) // the service must get through the parents
-	err := cmp.Or(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o700))
+	err := cmp.Or(os.MkdirAll(fileutil.Resolve(dir), 0o755), os.Chmod(dir, 0o700))
 	if err == nil && c.Owner != nil {
 		err = os.Chown(dir, c.Owner.UID, c.Owner.GID)
 		if left := filepath.Join(dir, "snapshots"); err == nil && exists(left) { // an uninstallation leaves them

@@ -14,6 +14,7 @@ import (
 
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
+	"limpet/cli/internal/program"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/systemd"
@@ -38,8 +39,8 @@ var (
 	userLine    = lazy.Regexp(`(?m)^(?:User=|command_user=")([^\s":]+)`)
 )
 
-// FindService returns the service that runs a member with a configuration file, or nil. It only reads files, so it also
-// works in an image that is not booted.
+// FindService returns the service that runs a member with a configuration file, or nil. It asks no service manager,
+// so it also works in an image that is not booted.
 func FindService(configFile string) *Service {
 	unitDir := cmp.Or(installer("SYSTEMD_DIR"), localUnits)
 	configFile, _ = filepath.Abs(configFile)
@@ -50,13 +51,13 @@ func FindService(configFile string) *Service {
 	} {
 		path, _ := filepath.EvalSymlinks(fmt.Sprintf(pattern, name))
 		text, _ := os.ReadFile(path)
-		program, user := programLine().FindSubmatch(text), userLine().FindSubmatch(text)
+		bin, user := programLine().FindSubmatch(text), userLine().FindSubmatch(text)
 		words := strings.FieldsFunc(string(text), func(r rune) bool { return strings.ContainsRune(" =\"\n", r) })
-		if program == nil || !slices.Contains(words, configFile) {
+		if bin == nil || !slices.Contains(words, configFile) {
 			continue
 		}
 		s := &Service{isOpenRC: !strings.HasSuffix(path, ".service")}
-		s.Name, s.Config, s.Bin, s.User, s.UnitDir = name, configFile, string(program[1]), "root", localUnits
+		s.Name, s.Config, s.Bin, s.User, s.UnitDir = name, configFile, string(bin[1]), "root", localUnits
 		if user != nil {
 			s.User = string(user[1])
 		}
@@ -65,9 +66,15 @@ func FindService(configFile string) *Service {
 		if s.isOwn && !s.isOpenRC {
 			s.UnitDir = filepath.Dir(path)
 		}
+		program.AdaptToSystem(&s.Service)
 		return s
 	}
 	return nil
+}
+
+// createsDir reports whether the service manager creates dir, if it is missing at a start.
+func (s *Service) createsDir(dir string) bool {
+	return dir == "/var/lib/"+s.Name && s.Links[s.Name] == ""
 }
 
 // MakeFolder makes a folder unless it exists, and gives it to the user of the service.

@@ -36,6 +36,8 @@ type service struct {
 	enable     string // the command that makes it start at boot; "": it does
 	log        []string
 	logCommand string
+
+	lacksPrivateUsers bool
 }
 
 // serviceName returns the name of the service that install.sh makes for a configuration file; "" for another file.
@@ -62,7 +64,7 @@ func (e *examination) findService(name string) {
 // systemdService returns nil unless systemd has the unit.
 func systemdService(ctx context.Context, name string) *service {
 	text, _ := change.Output(ctx, "systemctl", "show", name+".service",
-		"--property=LoadState,ActiveState,UnitFileState,Result,MainPID,StatusText,User")
+		"--property=LoadState,ActiveState,UnitFileState,Result,MainPID,StatusText,User,PrivateUsers")
 	unit := map[string]string{}
 	for line := range strings.SplitSeq(text, "\n") {
 		key, value, _ := strings.Cut(line, "=")
@@ -76,6 +78,7 @@ func systemdService(ctx context.Context, name string) *service {
 		isActive: unit["ActiveState"] != "inactive" && unit["ActiveState"] != "failed",
 		result:   strings.TrimPrefix(unit["Result"], "success"), pid: unit["MainPID"],
 	}
+	s.lacksPrivateUsers = unit["PrivateUsers"] == "no"
 	s.hasEnded = s.result != "" && s.pid == "0"
 	if unit["ActiveState"] == "activating" && !s.hasEnded {
 		s.doing = unit["StatusText"]
@@ -176,6 +179,10 @@ func (e *examination) checkRunningService() {
 		if s.isActive && s.enable == "" {
 			text := "The service " + s.name + " runs, and starts at boot."
 			e.add(finding.ServiceRuns, text)
+		}
+		if s.lacksPrivateUsers && program.LacksUserNamespaces() {
+			e.add(finding.SandboxReduced, "This system has no user namespaces, so the service "+s.name+
+				" runs without PrivateUsers=. The rest of its sandbox applies.")
 		}
 	}
 }

@@ -101,7 +101,7 @@ func (e *examination) checkDataDir() {
 		problem(finding.DataDirFull.Run(shell.Line("df", "-h", e.dir)), "The disk of "+e.dir+" is full")
 	}
 	if file, owner := e.foreignFile(); file != "" {
-		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, shell.Word(e.dir))),
+		problem(finding.DataDirOwner.Run(fmt.Sprintf("chown -R %s: %s", owner, shell.Word(fileutil.Resolve(e.dir)))),
 			fmt.Sprintf("The member runs as the user %s, who does not own %s", owner, file))
 	}
 }

@@ -57,6 +57,9 @@ func ServiceCommand(ofMember, ofWitness PathReader) *cli.Command {
 			if err := readPaths(&s, c.String("root-dir")); err != nil {
 				return err
 			}
+			if c.String("root-dir") == "" {
+				AdaptToSystem(&s)
+			}
 			text, err := s.File(c.Args().First())
 			if err != nil {
 				return err
