@@ -116,7 +116,7 @@ func newTutorialOn(t *testing.T, more []string, binds ...string) *tutorial {
 // prepareNodes types the section of docs/k3s.md to which each tutorial sends its reader.
 func (u *tutorial) prepareNodes(nodes []*Machine) {
 	u.t.Helper()
-	commands := blockWith(u.t, "k3s.md", "cmdline.txt").Text + blockWith(u.t, "k3s.md", "GOMEMLIMIT").Text
+	commands := blockWith(u.t, "k3s.md", "cmdline.txt").Text
 	for _, m := range nodes {
 		u.runAsUser(m, guide.Step{Command: "set -e\n" + commands})
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// prepareNode limits the memory as docs/k3s.md says. limpet does not take a virtio disk for a card, so the variable
+// prepareNode limits the memory as docs/memory.md says. limpet does not take a virtio disk for a card, so the variable
 // sets a card's default.
 const prepareNode = `
 	mkdir -p /etc/systemd/system/limpet.service.d
