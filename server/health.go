@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -102,6 +103,7 @@ func (h *healthReader) readBoard() *cluster.Health {
 			" is on btrfs, where a small write costs the disk about ten times as many bytes as on ext4."))
 	}
 	out.ClockIsUnset = !startrev.UsesClock(time.Now())
+	out.PodNode = podNode(h.cfg)
 	out.MemoryBytes, out.AvailableMemoryBytes = memory.OfMachine(os.DirFS("/"))
 	for _, dir := range h.dir.Disks() {
 		space, err := spaceOf(dir)
@@ -119,6 +121,22 @@ func (h *healthReader) readBoard() *cluster.Health {
 		})
 	}
 	return out
+}
+
+// podNode returns cluster.Health.PodNode. The manifests up to v0.7.0 do not set the variable NODE_NAME.
+func podNode(c *settings.Start) string {
+	if settings.PodService(c) == "" {
+		return ""
+	}
+	if name := os.Getenv("NODE_NAME"); name != "" {
+		return name
+	}
+
+	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		return ""
+	}
+	return "with the boot ID " + strings.TrimSpace(string(id))
 }
 
 // checkCertificates returns the findings about the certificate files in use, and sets their metric.

@@ -153,6 +153,29 @@ func TestChartMatchesOverlays(t *testing.T) {
 	}
 }
 
+// TestShareNodes checks that members wait for a node of their own, unless the value or the component says otherwise.
+func TestShareNodes(t *testing.T) {
+	const policy = "nodeTaintsPolicy: Honor"
+	for value, want := range map[string]bool{"replicas=3": false, "shareNodes=false": false, "shareNodes=true": true} {
+		if got := strings.Contains(toYAML(t, render(t, value)["StatefulSet limpet"]), policy); got != want {
+			t.Errorf("%s: members may share a node: got %v, want %v", value, got, want)
+		}
+	}
+
+	overlay := t.TempDir()
+	if err := os.CopyFS(overlay, os.DirFS(deploy+"/kubernetes")); err != nil {
+		t.Fatal(err)
+	}
+	text := "resources: [base]\ncomponents: [components/share-nodes]\n"
+	if err := os.WriteFile(overlay+"/kustomization.yaml", []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	got := toYAML(t, objects(t, run(t, "kubectl", "kustomize", overlay))["StatefulSet limpet"])
+	if want := toYAML(t, render(t, "shareNodes=true")["StatefulSet limpet"]); got != want {
+		t.Errorf("the component gives\n%s\nwant\n%s", got, want)
+	}
+}
+
 // TestValues checks values that no overlay covers: a token, a bucket, other resources, two members, and
 // another image.
 func TestValues(t *testing.T) {

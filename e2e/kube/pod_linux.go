@@ -253,6 +253,8 @@ func (p *pod) environment(ctx context.Context) ([]string, error) {
 			value = p.spec.Name
 		case from.FieldRef != nil && from.FieldRef.FieldPath == "metadata.namespace":
 			value = p.spec.Namespace
+		case from.FieldRef != nil && from.FieldRef.FieldPath == "spec.nodeName":
+			value = p.spec.Spec.NodeName
 		case from.SecretKeyRef != nil:
 			secret, err := p.node.c.Client.CoreV1().Secrets(p.spec.Namespace).Get(ctx, from.SecretKeyRef.Name, metav1.GetOptions{})
 			if err != nil {

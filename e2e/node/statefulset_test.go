@@ -247,6 +247,6 @@ func drainAndLoseNode(u chartUser) {
 	u.put(survivor, "dead")
 	u.await("kubectl get node h3 -o 'jsonpath={.spec.taints}'", "unreachable")
 	lost := fmt.Sprint("limpet-", slices.Index(nodes, "h3"))
-	u.follow("Replace a member", 0, "pod limpet-1", "pod --force "+lost, "limpet-1", lost)
+	u.follow("Replace a member", 0, "pod limpet-1", "pod --force "+lost+"; kubectl delete node h3", "limpet-1", lost)
 	u.awaitValue("dead")
 }

@@ -125,7 +125,8 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 func (r *Report) assessNextLoss(voters int, lost []string) {
 	witness := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.Role == RoleWitness })
 	overflowed := witness >= 0 && r.Members[witness].Witness != nil && r.Members[witness].Witness.Overflowed
-	host, together := r.busiestHost()
+	host, together := r.mostVotersIn(peerHost)
+	node, pods := r.mostVotersIn(podNode)
 	f := finding.NextLoss.Finding
 	switch {
 	case voters <= 1:
@@ -139,6 +140,10 @@ func (r *Report) assessNextLoss(voters int, lost []string) {
 	case r.Spare == 0:
 		f.Text = "Without " + strings.Join(lost, " and ") + ", one more failure stops the cluster."
 		f.Remedy = "Do not restart or upgrade another member until all members are healthy again."
+	case len(pods) > r.Spare:
+		r.Spare = 0
+		f.Text = strings.Join(pods, " and ") + " run on the node " + node + ", so its loss stops the cluster."
+		f.Remedy, f.Command = "Give each pod a node of its own:", "limpet help kubernetes/one-member-on-each-node"
 	case len(together) == voters: // a trial
 		f = r.survivesLoss("The cluster tolerates the loss of any one member, but all run on the same machine.")
 	case len(together) > r.Spare && !net.ParseIP(host).IsLoopback(): // loopback beside other addresses is a tunnel
@@ -183,21 +188,36 @@ func (r *Report) joining() (names []string) {
 	return names
 }
 
-// busiestHost returns the host at which most working voters are reached, and their names.
-func (r *Report) busiestHost() (host string, names []string) {
-	byHost := map[string][]string{}
+// mostVotersIn returns the place that has most working voters, and their names. placeOf returns "" for an unknown one.
+func (r *Report) mostVotersIn(placeOf func(MemberReport) string) (place string, names []string) {
+	byPlace := map[string][]string{}
 	for _, m := range r.Members {
-		u, err := url.Parse(cmp.Or(m.PeerURLs...))
-		if err != nil || u.Hostname() == "" || !m.votes() || m.isLost() || m.CallsIn && !m.IsWitness() {
-			continue // behind NAT, different machines may advertise the same address
+		at := placeOf(m)
+		if at == "" || !m.votes() || m.isLost() {
+			continue
 		}
-		at := u.Hostname()
-		byHost[at] = append(byHost[at], m.label())
-		if len(byHost[at]) > len(names) {
-			host, names = at, byHost[at]
+		byPlace[at] = append(byPlace[at], m.label())
+		if len(byPlace[at]) > len(names) {
+			place, names = at, byPlace[at]
 		}
 	}
-	return host, names
+	return place, names
+}
+
+// peerHost returns the host at which the member is reached.
+func peerHost(m MemberReport) string {
+	u, err := url.Parse(cmp.Or(m.PeerURLs...))
+	if err != nil || m.CallsIn && !m.IsWitness() {
+		return "" // behind NAT, different machines may advertise the same address
+	}
+	return u.Hostname()
+}
+
+func podNode(m MemberReport) string {
+	if m.Health == nil {
+		return ""
+	}
+	return m.Health.PodNode
 }
 
 // assessMember says what keeps a member from doing its part.

@@ -52,6 +52,8 @@ type Health struct {
 	HasK3sFlag bool `json:"has_k3s_flag,omitempty"`
 	// SharesBackup: it uses the settings of limpet backup enable, which all members should follow.
 	SharesBackup bool `json:"shares_backup,omitempty"`
+	// PodNode identifies the Kubernetes node of its pod: by name, or by the boot ID of the kernel. Empty outside pods.
+	PodNode string `json:"pod_node,omitempty"`
 	// ExpectedBoards is its --bootstrap-expect.
 	ExpectedBoards int `json:"expected_boards,omitempty"`
 	// Settings has the values of flags that should be the same on all members. None is a secret.

@@ -72,6 +72,10 @@ resources: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
+# true: members share a node instead of waiting for a tainted or drained one. Without a
+# value, they do so only if they already share one, or if there are fewer usable nodes than
+# members. helm template sees no nodes, and means false. Set it if you may not list nodes.
+shareNodes:
 
 # For the pods of members and witness.
 priorityClassName: ""

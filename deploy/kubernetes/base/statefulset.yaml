@@ -32,14 +32,13 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      # Members are spread evenly over the nodes that they may use: two on one node
-      # would take the quorum along with it.
+      # Members are spread over the nodes, or wait: two on one node would take the
+      # quorum along with it. Tainted nodes count, since a drain is a taint, too.
+      # With too few other nodes, add components/share-nodes.
       topologySpreadConstraints:
       - topologyKey: kubernetes.io/hostname
         maxSkew: 1
         whenUnsatisfiable: DoNotSchedule
-        # Otherwise a pod would wait for a tainted node, such as the control plane.
-        nodeTaintsPolicy: Honor
         labelSelector:
           matchLabels: {app.kubernetes.io/name: limpet}
       - topologyKey: topology.kubernetes.io/zone
@@ -59,6 +58,9 @@ spec:
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - name: NAMESPACE
           valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+        # limpet doctor warns if one node has too many members.
+        - name: NODE_NAME
+          valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
         - name: LIMPET_TOKEN
           valueFrom: {secretKeyRef: {name: limpet-token, key: token}}
         # Below the volume's own folder, which belongs to root and may hold lost+found.

@@ -16,6 +16,10 @@
 {{- end }}
 {{- end }}
 
+{{- if include "limpet.sharesNodes" .root }}
+{{- $_ := set (first $pod.topologySpreadConstraints) "nodeTaintsPolicy" "Honor" }}
+{{- end }}
+
 {{- /* Variables that the overlays change are read from there. */ -}}
 {{- if eq $replicas 1 }}
 {{- include "limpet.patch" (dict "container" $container "file" (.root.Files.Get "manifests/overlays/single/kustomization.yaml")) }}
