@@ -1,14 +1,12 @@
 package copies
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -16,9 +14,9 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
-	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
 	"limpet/server"
@@ -94,70 +92,135 @@ func RestoreBackupCommand(version string) *cli.Command {
 	}
 }
 
-func restore(c *cli.Context, version string) (err error) {
-	r := &backupRestore{c: c}
-	if r.config, err = readConfigRestore(c, &r.result); err != nil {
+// restore chooses the job. No later step asks for it again.
+func restore(c *cli.Context, version string) error {
+	r := &backupRestore{c: c, source: c.String("from"), cluster: c.String("cluster"), installer: readInstaller()}
+	config, err := readConfigRestore(c, &r.result)
+	if err != nil {
 		return err
 	}
-	source, cluster := c.String("from"), c.String("cluster")
-	switch {
-	case r.config != nil:
-		cluster = cmp.Or(cluster, r.config.doc.Value("cluster-name"))
-	case c.NArg() > 1, c.NArg() == 1 && (c.Args().First() == "" || cmdline.IsOnCommandLine(c, "from")):
-		return cmdline.NewUsageError(errors.New("limpet restore takes one source, such as PLACE or PLACE/latest; " +
-			"flags after -- need --config-file"))
-	case c.NArg() == 1:
-		source = c.Args().First()
+	if config == nil { // otherwise the arguments are flags of limpet server
+		if err := r.readSource(); err != nil {
+			return err
+		}
 	}
-	if r.board, err = findBoard(c); err != nil {
+	b, err := findBoard(c)
+	if err != nil {
 		return err
 	}
 	r.cfg = restoreConfig(c, version)
-	if r.board != nil {
-		return r.board.Run(c, func() error { return r.restoreFrom(source, cluster) })
+
+	var job func() error
+	switch {
+	case isFileSource(r.source, r.source != c.String("from")):
+		job = func() error { return r.restoreSnapshot(b) }
+	case b != nil:
+		job = r.asJob(nodeRestore{r, b}.run)
+	case config != nil:
+		job = r.asJob(machineRestore{r, config}.run)
+	case r.cfg.DataDir != "":
+		job = r.asJob(directoryRestore{r}.run)
+	default:
+		job = r.asJob(filesRestore{r}.run)
 	}
-	return cmdline.CancelOnSignal(func(*cli.Context) error { return r.restoreFrom(source, cluster) })(c)
+
+	if b != nil {
+		return b.Run(c, job)
+	}
+	return cmdline.CancelOnSignal(func(*cli.Context) error { return job() })(c)
 }
 
-func (r *backupRestore) restoreFrom(source, cluster string) error {
-	c := r.c
-	if isFileSource(source, source != c.String("from")) {
-		for _, name := range []string{"at", "rev", "files", "cluster", "member", "config-file"} {
-			if c.IsSet(name) {
-				return fmt.Errorf("--%s needs a continuous backup, but %s is a single file", name, source)
-			}
+// installer has what install.sh says in its variables. Released scripts set them.
+type installer struct {
+	isRestoring bool // it has checked that the machine has no service
+	starts      bool // it starts the member, and says how others join
+	isBrief     bool // it also says what comes next
+}
+
+func readInstaller() installer {
+	return installer{
+		isRestoring: os.Getenv("INSTALL_LIMPET_STEP") == "restore",
+		starts:      os.Getenv("INSTALL_LIMPET_STARTS") != "",
+		isBrief:     os.Getenv("INSTALL_LIMPET_BRIEF") != "",
+	}
+}
+
+// restoreSnapshot is the job for a source that is one file. b may be nil.
+func (r *backupRestore) restoreSnapshot(b *board) error {
+	for _, name := range []string{"at", "rev", "files", "cluster", "member", "config-file"} {
+		if r.c.IsSet(name) {
+			return fmt.Errorf("--%s needs a continuous backup, but %s is a single file", name, r.source)
 		}
-		return restoreFile(c, r.cfg, r.board.snapshotPath(source), r.board)
 	}
-	r.source, r.cluster = source, cluster
-	if err := r.readFlags(); err != nil {
-		return err
-	}
-	if r.board != nil {
-		r.cluster = cmp.Or(cluster, r.board.Config.ClusterName)
-	}
-	return withLines(c, source, r.cluster, r.run)
+	return restoreFile(r.c, r.cfg, b.snapshotPath(r.source), b)
 }
 
-// backupRestore is a run of limpet restore.
+// backupRestore has the state and the steps that the jobs of limpet restore share. A job is a type whose method run
+// lists its steps: filesRestore, directoryRestore, nodeRestore or machineRestore.
 type backupRestore struct {
-	c      *cli.Context
-	cfg    server.Config
-	target archive.Target
-	roots  []string // of the files to restore
-	keys   archive.RecoveryKeys
-	config *configRestore    // nil without --config-file
-	old    *archive.Settings // of the member that is restored; nil if the backup has none
-	board  *board            // nil unless the installed member is replaced
-	result restoreResult
+	c         *cli.Context
+	cfg       server.Config
+	installer installer
+	target    archive.Target
+	files     fileRules
+	keys      archive.RecoveryKeys
+	result    restoreResult
 
 	source, cluster string // the backup destination, and the chosen cluster in it; each may be empty
+
+	place  *backupplace.Place // set by openPlace
+	line   *archive.Line      // set by chooseLine
+	old    *archive.Settings  // set by readMember; nil if the backup has no settings
+	folder *importFolder      // set by buildDatabase
+}
+
+func (r *backupRestore) readSource() error {
+	c := r.c
+	if c.NArg() == 0 {
+		return nil
+	}
+	if c.NArg() > 1 || c.Args().First() == "" || cmdline.IsOnCommandLine(c, "from") {
+		return cmdline.NewUsageError(errors.New("limpet restore takes one source, such as PLACE or PLACE/latest; " +
+			"flags after -- need --config-file"))
+	}
+	r.source = c.Args().First()
+	return nil
+}
+
+// asJob returns a function that reads the flags, calls run, and releases what its steps have opened.
+func (r *backupRestore) asJob(run func() error) func() error {
+	return func() error {
+		if err := r.readFlags(); err != nil {
+			return err
+		}
+
+		err := r.withChoices(run())
+		if r.folder != nil {
+			err = errors.Join(err, r.folder.close())
+		}
+		if r.place != nil {
+			r.place.Close()
+		}
+		return err
+	}
+}
+
+// withChoices adds what the backup has to an error that says what it lacks.
+func (r *backupRestore) withChoices(err error) error {
+	switch {
+	case r.line == nil, !errors.Is(err, archive.ErrNotInBackup):
+		return err
+	case len(r.place.Lines) > 1:
+		return fmt.Errorf("%w in cluster %s; choose another one with --cluster:%s",
+			err, r.line.Cluster(), backupplace.LinesText(r.place.Lines))
+	}
+	return fmt.Errorf("%w; it has:%s", err, backupplace.LinesText(r.place.Lines))
 }
 
 // readFlags returns the errors that need no look at the backup.
 func (r *backupRestore) readFlags() (err error) {
 	c := r.c
-	if r.roots, err = absolutePaths(c.String("files")); err != nil {
+	if r.files.roots, err = absolutePaths(c.String("files")); err != nil {
 		return err
 	}
 	switch r.target.Revision = c.Int64("revision"); {
@@ -174,18 +237,8 @@ func (r *backupRestore) readFlags() (err error) {
 			return cmdline.InvalidValue("at", c.String("at"), "a time after 1970")
 		}
 	}
-	if r.keys, err = readRecoveryKeys(c); err != nil {
-		return err
-	}
-
-	needsDataDir := len(r.roots) == 0 || c.IsSet("at")
-	switch {
-	case r.cfg.DataDir == "" && r.config == nil && needsDataDir:
-		return fmt.Errorf("%w, and run:\n    %s", noDataDirError(c), r.installLine())
-	case r.cfg.DataDir == "", r.config != nil, r.board != nil:
-		return nil
-	}
-	return r.checkDataDir()
+	r.keys, err = readRecoveryKeys(c)
+	return err
 }
 
 func (r *backupRestore) checkDataDir() error {
@@ -208,138 +261,121 @@ func absolutePaths(list string) (paths []string, err error) {
 	return paths, err
 }
 
-func (r *backupRestore) run(place string, lines []*archive.Line) (err error) {
-	r.source = place
-	line := lines[0]
-	if len(lines) > 1 {
-		line = r.lastLine(lines)
-	}
-	if err := r.board.checkOwn(r.c, line, lines); err != nil {
+func (r *backupRestore) openPlace() (err error) {
+	if r.place, err = backupplace.Open(r.c, r.source, r.cluster); err != nil {
 		return err
 	}
+	r.source = r.place.Name
+	return r.place.Select(r.cluster)
+}
+
+// chooseLine opens the backup, and chooses the cluster in it.
+func (r *backupRestore) chooseLine() error {
+	if err := r.openPlace(); err != nil {
+		return err
+	}
+	return r.useLine(r.lastLine())
+}
+
+// useLine takes the result of lastLine.
+func (r *backupRestore) useLine(line *archive.Line) error {
 	if line == nil {
 		return fmt.Errorf("%s has the backups of %d clusters; choose one with --cluster:%s",
-			place, len(lines), backupplace.LinesText(lines))
+			r.source, len(r.place.Lines), backupplace.LinesText(r.place.Lines))
 	}
 	line.Keys = r.keys
-	if err := r.checkTime(line); err != nil {
-		return err
-	}
-	if err := r.restoreSettings(line); err != nil {
-		return err
-	}
-	switch {
-	case r.cfg.DataDir == "":
-		err = r.restoreFiles(line, r.target.Revision)
-	case r.result.KeptData != "":
-		err = r.restoreAroundData(line)
-	default:
-		err = r.restoreMember(line)
-	}
-	switch {
-	case errors.Is(err, archive.ErrNotInBackup) && len(lines) > 1:
-		return fmt.Errorf("%w in cluster %s; choose another one with --cluster:%s",
-			err, line.Cluster(), backupplace.LinesText(lines))
-	case errors.Is(err, archive.ErrNotInBackup):
-		return fmt.Errorf("%w; it has:%s", err, backupplace.LinesText(lines))
-	case err != nil:
-		return err
-	case r.cfg.DataDir == "" && len(r.result.Files) == 0:
-		return fmt.Errorf("the backup has no files at %s", strings.Join(r.roots, ", "))
-	case r.c.String("output") == "json":
-		return printer.JSON(r.c.App.Writer, r.result)
-	case r.board == nil: // a board has printed this before its question
-		r.print(r.c.App.Writer, "restored")
-	}
-	if r.result.Restored == nil {
-		return nil
-	}
-	if os.Getenv("INSTALL_LIMPET_BRIEF") != "" { // install.sh starts the member, and says what comes next
-		printRevisionNotes(r.c.App.Writer, r.result.Notes, r.result.Warnings)
-		return nil
-	}
-	return printRestored(r.c, r.cfg, *r.result.Restored, r.board != nil)
+	r.line = line
+	return r.checkTime()
 }
 
 // checkTime refuses an --at that is later than both the clock and the backup.
-func (r *backupRestore) checkTime(line *archive.Line) error {
+func (r *backupRestore) checkTime() error {
 	if r.target.Time.IsZero() {
 		return nil
 	}
 	var newest time.Time
-	for _, held := range line.Summary().Ranges {
+	for _, held := range r.line.Summary().Ranges {
 		if end := held.ToTime.Add(time.Second); end.After(newest) { // momentText rounds up
 			newest = end
 		}
 	}
 	if _, err := cmdline.ParsePastTime(r.c.String("at"), time.Now(), newest); err != nil {
-		return fmt.Errorf("--at: %w. The backup has:%s", err, backupplace.LinesText([]*archive.Line{line}))
+		return fmt.Errorf("--at: %w. The backup has:%s", err, backupplace.LinesText([]*archive.Line{r.line}))
 	}
 	return nil
 }
 
-// restoreMember makes the member last, so that the command can be repeated after any failure.
-func (r *backupRestore) restoreMember(line *archive.Line) (err error) {
-	c := r.c
-	folder, err := openImportFolder(r.cfg.DataDir, c.String("temp-dir"), "")
+// builtDatabase is the chosen moment of the backup, in a temporary directory.
+type builtDatabase struct {
+	server.Restoring
+	filesRev int64 // 0: the newest files, which may be ahead of the segments
+}
+
+func (r *backupRestore) buildDatabase() (_ *builtDatabase, err error) {
+	if r.folder, err = openImportFolder(r.cfg.DataDir, r.c.String("temp-dir"), ""); err != nil {
+		return nil, err
+	}
+
+	progress := printer.NewProgressLine("reading")
+	defer progress.Clear()
+	r.line.Progress = progress.Update
+	moment, err := r.line.Restore(r.c.Context, r.target, r.folder.database())
+	if err != nil {
+		return nil, err
+	}
+	r.result.From = &moment
+
+	d := &builtDatabase{Restoring: restoringOf(r.c, r.folder.database())}
+	d.IsBuilt = true
+	d.From = r.line.Cluster()
+	d.Site.Earlier = r.line.Ancestors()
+	d.Earlier.Backups = append(d.Earlier.Backups, r.line.Place())
+	if r.old != nil {
+		d.AutoTLSSecret = r.old.AutoTLSSecret
+	}
+	if r.target != (archive.Target{}) {
+		d.filesRev = moment.Revision
+	}
+	return d, nil
+}
+
+// fillDirectory makes the member last, so that the command can be repeated after any failure.
+func (r *backupRestore) fillDirectory(d *builtDatabase) error {
+	data := readK3sData(d.Database, r.result.warn)
+	var keys k3s.Keys
+	if r.restoresK3s() {
+		keys = r.findK3sKeys(data)
+	}
+	r.warnOfK3s(data, keys)
+	if err := k3s.Installed().WriteKeys(keys); err != nil {
+		return err
+	}
+
+	restored, err := makeMember(r.c, r.cfg, d.Restoring, "warn")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, folder.close()) }()
-	progress := printer.NewProgressLine("reading")
-	line.Progress = progress.Update
-	moment, err := line.Restore(c.Context, r.target, folder.database())
-	if progress.Clear(); err != nil {
-		return err
-	}
-	if n := r.board.revisionsAfter(c.Context, line, moment.Newest); n > 0 && moment.Revision == moment.Newest {
-		r.result.warn("the backup is behind this node: the restore drops the last " + plural.Count(n, "revision"))
-	}
-	restoring := restoringOf(c, folder.database())
-	if r.config != nil {
-		if err := r.config.checkSite(c, r.cfg, &restoring); err != nil {
-			return err
-		}
-	}
-	filesRev := moment.Revision
-	if r.target == (archive.Target{}) {
-		filesRev = 0 // files may be ahead of the segments
-	}
-	if err := r.restoreFiles(line, filesRev); err != nil {
-		return err
-	}
-	if r.config != nil {
-		if err := r.config.write(); err != nil {
-			return err
-		}
-	}
-	if err := r.restoreK3sKeys(line, folder.database()); err != nil {
-		return err
-	}
-	restoring.IsBuilt, restoring.From, restoring.Site.Earlier = true, line.Cluster(), line.Ancestors()
-	if r.old != nil {
-		restoring.AutoTLSSecret = r.old.AutoTLSSecret
-	}
-	if r.old != nil && r.config != nil {
-		restoring.BackupValues = r.old.BackupValues
-	}
-	restoring.Earlier.Backups = append(restoring.Earlier.Backups, line.Place())
-	r.result.From = &moment
-	var source strings.Builder
-	r.print(&source, "read")
-	restored, err := r.board.makeMember(c, r.cfg, restoring, source.String())
-	if r.config != nil {
-		restored.OldBackup = nil // the configuration file has what the operator wants
-	}
 	r.result.Restored = &restored
 	r.checkK3sCertificates()
-	if err == nil && r.board != nil && r.board.missingK3sToken != nil {
-		r.addK3sFiles(line, filesRev)
+	return nil
+}
+
+// printResult prints the result of a job that starts no member.
+func (r *backupRestore) printResult() error {
+	w := r.c.App.Writer
+	if r.c.String("output") == "json" {
+		return printer.JSON(w, r.result)
 	}
-	if err == nil && r.config != nil {
-		setup.WarnOfMemberSettings(c, r.config.file) // the settings are the newest, but k3s's files may be older
+
+	r.print(w, "restored")
+	switch {
+	case r.result.Restored == nil:
+		return nil
+	case r.installer.isBrief:
+		printRevisionNotes(w, r.result.Notes, r.result.Warnings)
+		return nil
 	}
-	return err
+	return printRestored(r.c, r.cfg, *r.result.Restored, false, r.installer)
 }
 
 func (r *backupRestore) print(w io.Writer, verb string) {

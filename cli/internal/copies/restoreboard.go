@@ -9,12 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/archive"
-	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
@@ -26,8 +23,6 @@ import (
 	"limpet/server/datadir"
 )
 
-const reportTimeout = 10 * time.Second
-
 // board is the installed member whose data limpet restore replaces.
 type board struct {
 	*change.Node
@@ -35,8 +30,7 @@ type board struct {
 	peers   []string // addresses of the other members
 	origin  site.Origin
 
-	k3sKeys         k3s.Keys // that the new data needs
-	missingK3sToken []byte   // set if k3s is not installed yet, and could not start on the new data
+	k3sKeys k3s.Keys // that the new data needs
 }
 
 // findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags
@@ -75,35 +69,6 @@ func (b *board) snapshotPath(name string) string {
 	return filepath.Join(settings.SnapshotDir(&b.Config).Path, name)
 }
 
-// checkOwn refuses a line of another cluster, unless a source, --cluster or the cluster's name has chosen it. The
-// board's own backup may be missing from a shared place. b may be nil.
-func (b *board) checkOwn(c *cli.Context, line *archive.Line, all []*archive.Line) error {
-	isChosen := c.Args().Present() || c.String("from") != "" || c.String("cluster") != ""
-	if b == nil || isChosen || b.Config.ClusterName != "" || b.cluster == "" {
-		return nil
-	}
-	if line != nil && backupplace.IsOf(line, b.cluster) {
-		return nil
-	}
-	return fmt.Errorf("this node is in cluster %s, and its backup destination has backups of other clusters; "+
-		"choose one with --cluster:%s", b.cluster, backupplace.LinesText(all))
-}
-
-// revisionsAfter returns how far the running member is ahead of a revision of line, or 0 if that is unknown. b may
-// be nil.
-func (b *board) revisionsAfter(ctx context.Context, line *archive.Line, rev int64) int64 {
-	if b == nil || !backupplace.IsOf(line, b.cluster) {
-		return 0
-	}
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
-	defer cancel()
-	report, err := b.Report(ctx)
-	if err != nil {
-		return 0
-	}
-	return report.Revision - rev
-}
-
 // makeMember is the function makeMember if b is nil. Otherwise it makes the member beside the board's own, asks, and
 // only then stops anything. source describes the data, in whole lines.
 func (b *board) makeMember(
@@ -113,7 +78,7 @@ func (b *board) makeMember(
 		return makeMember(c, cfg, r, "warn")
 	}
 	r.Site = b.origin
-	if err := checkSite(c, b.Config, &r); err != nil {
+	if err := checkSite(c, b.Config, &r, installer{}); err != nil {
 		return made, err
 	}
 	if _, err := os.Stat(b.Config.DataDir); err != nil {

@@ -16,7 +16,6 @@ import (
 	"limpet/archive"
 	"limpet/backup"
 	"limpet/cli/cmdline"
-	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -309,27 +308,6 @@ func (r *configRestore) apply(cfg *server.Config) {
 	cfg.DataDir, cfg.WALDir, cfg.Name = flags["data-dir"], flags["wal-dir"], cmp.Or(flags["name"], cfg.Name)
 	cfg.AdvertisePeerURLs = cmdline.SplitList(flags["initial-advertise-peer-urls"])
 	cfg.Token, cfg.TokenFile = r.token, ""
-}
-
-// checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for
-// the installed service: files in another directory harm nothing, and the member looks again when it starts.
-func (r *configRestore) checkSite(c *cli.Context, cfg server.Config, restoring *server.Restoring) error {
-	restoring.Site.IsTrial = r.isTrial()
-	flags := r.doc.Flags()
-	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
-	if urls := flags["listen-peer-urls"]; urls != "" {
-		cfg.ListenPeerURLs = cmdline.SplitList(urls)
-	}
-	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
-	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
-	err := checkSite(c, cfg, restoring)
-	isForService := os.Getenv("INSTALL_LIMPET_STARTS") != "" || r.file == connect.InstalledConfigFile
-	if err != nil && !isForService {
-		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
-			"or see limpet help rehearsal")
-		return c.Context.Err()
-	}
-	return err
 }
 
 // includes returns the paths of the included files: those of the new settings, or else those of old, which may be nil.

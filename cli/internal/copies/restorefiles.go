@@ -16,29 +16,44 @@ import (
 	"limpet/internal/shell"
 )
 
-// restoresK3s reports whether a new disk gets the files of k3s, and not only those that the user has named.
-func (r *backupRestore) restoresK3s() bool {
-	return !r.c.IsSet("files") && slices.Contains(r.roots, kubeservers.K3sSettingsFolder)
+// fileRules says which files of the backup a job restores.
+type fileRules struct {
+	roots        []string
+	own          []string // the job writes these itself
+	keepsPresent bool     // the files of a present member are newer than the backup
+	isNewK3sCard bool     // install.sh restores a k3s server with its data
 }
 
-func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
-	all, _, _ := line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
-	if len(r.roots) == 0 {
-		d := k3s.Installed()
-		r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
-			_, err := os.Lstat(path)
-			isKept := r.board != nil && err == nil // a board keeps its own files
-			return isKept || d.IsReissued(path)
-		})
+// restoresK3s reports whether a new disk gets the files of k3s, and not only those that the user has named.
+func (r *backupRestore) restoresK3s() bool {
+	return !r.c.IsSet("files") && slices.Contains(r.files.roots, kubeservers.K3sSettingsFolder)
+}
+
+// listOtherFiles notes the files of the backup for a job that restores none.
+func (r *backupRestore) listOtherFiles(rev int64) {
+	all, _, _ := r.line.Files(r.c.Context, rev, []string{"/"}) // the data may be readable without them
+	d := k3s.Installed()
+	r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
+		_, err := os.Lstat(path)
+		isKept := r.files.keepsPresent && err == nil
+		return isKept || d.IsReissued(path)
+	})
+}
+
+func (r *backupRestore) restoreFiles(rev int64) error {
+	if len(r.files.roots) == 0 {
+		r.listOtherFiles(rev)
 		return nil
 	}
-	if r.restoresK3s() && line.HasOnlyOthersFiles() {
+
+	all, _, _ := r.line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
+	if r.restoresK3s() && r.line.HasOnlyOthersFiles() {
 		r.result.warn("the backup has no files of " + r.result.Member + ", so this node gets the k3s settings of " +
 			"another server. Before you install k3s, correct the names and addresses in /etc/rancher/k3s")
 	}
 	// k3s's service names its configuration file, and that names its data directory.
 	for done := []string{}; ; {
-		roots, d := r.roots, k3s.Installed()
+		roots, d := r.files.roots, k3s.Installed()
 		if r.restoresK3s() {
 			roots = append(d.WithBackupPaths(roots, true), d.OptionalPaths()...)
 		}
@@ -47,37 +62,35 @@ func (r *backupRestore) restoreFiles(line *archive.Line, rev int64) error {
 			return nil
 		}
 		done = append(done, roots...)
-		if err := r.restoreRoots(line, rev, roots, all); err != nil {
+		if err := r.restoreRoots(rev, roots, all); err != nil {
 			return err
 		}
 	}
 }
 
 // restoreRoots writes the files at or below roots. all has the last files of the restored member.
-func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []string, all archive.Bundle) error {
+func (r *backupRestore) restoreRoots(rev int64, roots []string, all archive.Bundle) error {
 	// These must not come from another board, or from a file that was deleted.
 	d := k3s.Installed()
 	ofMember := slices.Concat(d.ServicePaths(), d.OptionalPaths(), []string{d.SecretsKeyFile()})
 	roots = slices.DeleteFunc(roots, func(path string) bool {
 		return !r.c.IsSet("files") && slices.Contains(ofMember, path) && all != nil && len(all.Files(path)) == 0
 	})
-	files, missing, err := line.Files(r.c.Context, rev, roots)
+	files, missing, err := r.line.Files(r.c.Context, rev, roots)
 	if err != nil {
 		return err
 	}
-	if r.config != nil {
-		for _, path := range r.config.ownFiles(r.old) {
-			delete(files, path)
-		}
+	for _, path := range r.files.own {
+		delete(files, path)
 	}
 	if err := r.removeLeftovers(files, d); err != nil {
 		return err
 	}
 	if !r.c.IsSet("files") {
-		missing = d.OtherPaths(missing) // if the data needs k3s's token, restoreMember says so
-		r.dropUnwanted(files, d, line.Cluster())
+		missing = d.OtherPaths(missing) // if the data needs k3s's token, warnOfK3s says so
+		r.dropUnwanted(files, d, r.line.Cluster())
 	}
-	if r.restoresK3s() && line.HasOnlyOthersFiles() { // this machine's Node has its flags
+	if r.restoresK3s() && r.line.HasOnlyOthersFiles() { // this machine's Node has its flags
 		for _, root := range append(d.ServicePaths(), k3s.NodePasswordFile) {
 			for _, path := range files.Files(root) {
 				delete(files, path)
@@ -85,14 +98,14 @@ func (r *backupRestore) restoreRoots(line *archive.Line, rev int64, roots []stri
 		}
 	}
 	if err := files.CheckFree(); err != nil {
-		if r.isNewK3sCard() && d.HasServer() {
+		if r.files.isNewK3sCard && d.HasServer() {
 			return fmt.Errorf("%w. If k3s is newly installed, remove it instead, with its data and local volumes:\n"+
 				"    k3s-uninstall.sh", err)
 		}
 		return err
 	}
 	later := slices.DeleteFunc(files.Files("/"), func(path string) bool {
-		return !slices.Contains(line.LaterFiles, path)
+		return !slices.Contains(r.line.LaterFiles, path)
 	})
 	if len(later) > 0 {
 		r.result.warn("the backup does not have these files from the restored time, so they are from a later time. " +
@@ -122,7 +135,7 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 		}
 	}
 	kept := append(d.OptionalPaths(), k3s.InstallTokenFile)
-	if r.result.KeptData != "" || r.board != nil { // the files of a present member are newer than the backup
+	if r.files.keepsPresent {
 		kept = []string{"/"}
 	}
 	for _, root := range kept {
@@ -135,29 +148,16 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 	}
 }
 
-// restoreK3sKeys gives a k3s server the keys that the database needs, and warns of what is left to do. An installed
-// member gets them only with the data.
-func (r *backupRestore) restoreK3sKeys(line *archive.Line, database string) error {
-	data, d := readK3sData(database, r.result.warn), k3s.Installed()
-	var found k3s.Keys
-	isServer := r.board != nil && d.HasServer()
-	if isServer || r.restoresK3s() {
-		found = d.FindKeys(data, func(matches func([]byte) bool) []byte { return line.FindFile(r.c.Context, matches) })
-	}
-	if r.board != nil {
-		r.board.k3sKeys = found
-		if err := r.checkNewCard(line, data); err != nil || r.board.missingK3sToken != nil {
-			return err // without an error, addK3sFiles brings the keys
-		}
-	}
+// findK3sKeys returns the keys that a k3s server needs for data, as far as the backup has them.
+func (r *backupRestore) findK3sKeys(data k3s.Restored) k3s.Keys {
+	find := func(matches func([]byte) bool) []byte { return r.line.FindFile(r.c.Context, matches) }
+	return k3s.Installed().FindKeys(data, find)
+}
 
-	if text := d.RestoreWarning(data, found); text != "" {
+func (r *backupRestore) warnOfK3s(data k3s.Restored, keys k3s.Keys) {
+	if text := k3s.Installed().RestoreWarning(data, keys); text != "" {
 		r.result.warn(text)
 	}
-	if r.board != nil {
-		return nil
-	}
-	return d.WriteKeys(found)
 }
 
 // readK3sData reads all rows of a database, and so shows its progress.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"limpet/archive"
-	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -27,11 +26,12 @@ import (
 // keyCopy is the file in which the user is asked to save the recovery key.
 const keyCopy = "recovery.key"
 
-// installLine returns the command that does this restore on a new card. It omits secrets.
-func (r *backupRestore) installLine() string {
+// installLine returns the command that does this restore on a new card. It omits secrets. removed has the
+// directories that are gone by then.
+func (r *backupRestore) installLine(removed []string) string {
 	c := r.c
 	line := shell.New("sh", "install.sh", "--restore-from", cmp.Or(r.source, "PLACE"))
-	if file := r.lastingKeyFile(); file != "" {
+	if file := r.lastingKeyFile(removed); file != "" {
 		line = line.With("--recovery-key-file", file)
 	}
 
@@ -56,7 +56,7 @@ func (r *backupRestore) installLine() string {
 
 // lastingKeyFile returns the file of the recovery key, or "" without a key. It returns keyCopy if the key did not
 // come from a file, or if an uninstaller may remove that file.
-func (r *backupRestore) lastingKeyFile() string {
+func (r *backupRestore) lastingKeyFile(removed []string) string {
 	file := r.c.String("recovery-key-file")
 	path, err := filepath.Abs(file)
 	switch {
@@ -64,74 +64,71 @@ func (r *backupRestore) lastingKeyFile() string {
 		return ""
 	case err != nil, file == "", file == "-":
 		return keyCopy
-	case r.board == nil:
-		return file
-	}
-
-	removed := []string{
-		filepath.Dir(change.InstalledFile()), r.board.Config.DataDir, "/etc/rancher", "/var/lib/rancher",
-	}
-	if slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(path, dir+"/") }) {
+	case slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(path, dir+"/") }):
 		return keyCopy
 	}
 	return file
 }
 
 // reinstallAdvice returns a text with one command line. That line deletes nothing if a file of the restore is missing.
-func (r *backupRestore) reinstallAdvice(uninstall string) string {
+func (r nodeRestore) reinstallAdvice(uninstall string) string {
 	text := "this backup is from another installation, and limpet restore does not bring back limpet's settings and " +
 		"token.\nOn a new card, run this instead, in the directory of install.sh. " + change.UninstallWarning + ".\n"
 	if len(r.board.peers) > 0 {
 		text += "First uninstall on the other nodes too, and let them join afterwards.\n"
 	}
 
+	removed := []string{
+		filepath.Dir(change.InstalledFile()), r.board.Config.DataDir, "/etc/rancher", "/var/lib/rancher",
+	}
 	guard := shell.New("ls", "install.sh")
-	if r.lastingKeyFile() == keyCopy {
+	if r.lastingKeyFile(removed) == keyCopy {
 		text += "First save the recovery key as " + keyCopy + " in that directory.\n"
 		guard = guard.With(keyCopy)
 	}
-	return fmt.Sprintf("%s    %s && %s && %s\n", text, guard, uninstall, r.installLine())
+	return fmt.Sprintf("%s    %s && %s && %s\n", text, guard, uninstall, r.installLine(removed))
 }
 
 // checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s
 // could not start here, and the backup has the files for that. Otherwise the data alone may be what the user wants.
-func (r *backupRestore) checkNewCard(line *archive.Line, data k3s.Restored) error {
+// It returns the k3s token of the data if k3s is not installed yet, and could not start without that token.
+func (r nodeRestore) checkNewCard(data k3s.Restored) (missingToken []byte, _ error) {
 	b := r.board
 	uninstall := b.Service.UninstallLine(&b.Config)
 	own := strings.Fields(b.cluster + " " + b.origin.Earlier)
-	isOwn := slices.ContainsFunc(own, func(id string) bool { return backupplace.IsOf(line, id) })
+	isOwn := slices.ContainsFunc(own, func(id string) bool { return backupplace.IsOf(r.line, id) })
 	if isOwn || r.old == nil || uninstall == "" {
-		return nil
+		return nil, nil
 	}
 	advice := r.reinstallAdvice(uninstall)
 
 	d := k3s.Installed()
 	var token []byte
 	if !r.c.Bool("force") && d.IsOfOtherCluster(data.Bootstrap) {
-		token = line.FindFile(r.c.Context, data.Accepts)
+		token = r.line.FindFile(r.c.Context, data.Accepts)
 	}
 	if token != nil {
 		if d.HasServer() || !r.c.Bool("yes") {
-			return fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
+			return nil, fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
 				"Nothing was changed", advice)
 		}
 		if b.Config.K3s { // a script may install k3s next, so it must not be refused
-			b.missingK3sToken = token
+			missingToken = token
 		}
 	}
 	if b.Config.Backup.Place == "" {
 		_, _ = fmt.Fprint(r.c.App.ErrWriter, "warning: ", advice)
 	}
-	return nil
+	return missingToken, nil
 }
 
 // addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces only the token
 // that install.sh has prepared.
-func (r *backupRestore) addK3sFiles(line *archive.Line, rev int64) {
-	r.roots = []string{kubeservers.K3sSettingsFolder}
+func (r nodeRestore) addK3sFiles(token []byte, rev int64) {
+	r.files.roots = []string{kubeservers.K3sSettingsFolder}
 	printed := len(r.result.SettingsWarnings)
 	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
-	err := errors.Join(k3s.WriteInstallToken(string(r.board.missingK3sToken)), r.restoreFiles(line, rev))
+	err := errors.Join(k3s.WriteInstallToken(string(token)), r.restoreFiles(rev))
 	if err != nil {
 		text = "warning: the k3s files were not restored: " + err.Error()
 	}
@@ -142,15 +139,9 @@ func (r *backupRestore) addK3sFiles(line *archive.Line, rev int64) {
 	_, _ = fmt.Fprintln(r.c.App.ErrWriter, text)
 }
 
-// isNewK3sCard reports whether install.sh restores a k3s server with its data.
-func (r *backupRestore) isNewK3sCard() bool {
-	isInstaller := os.Getenv("INSTALL_LIMPET_STEP") == "restore" && r.config != nil
-	return isInstaller && r.config.file == connect.InstalledConfigFile && r.restoresK3s() && r.result.KeptData == ""
-}
-
 // removeLeftovers deletes the generated files that the uninstallers of limpet and k3s leave, if files has others.
 func (r *backupRestore) removeLeftovers(files archive.Bundle, d k3s.Datastore) error {
-	if !r.isNewK3sCard() || d.HasServer() || d.IsAgent() {
+	if !r.files.isNewK3sCard || d.HasServer() || d.IsAgent() {
 		return nil
 	}
 

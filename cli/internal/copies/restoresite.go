@@ -3,7 +3,6 @@ package copies
 import (
 	"fmt"
 	"net"
-	"os"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -15,7 +14,7 @@ import (
 
 // checkSite refuses a restore on a machine whose site still has a cluster, unless --force is given. It then adds to
 // r.Site that the restored member does not yield to that cluster. A rehearsal needs no check.
-func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
+func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring, by installer) error {
 	origin := &r.Site
 	if origin.IsTrial {
 		return nil
@@ -51,7 +50,7 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	switch {
 	case len(running) > 0 && running[0].HasLeader:
 		return fmt.Errorf("no restore is needed: the cluster runs on %s, and a restore would split it. %s. %s",
-			running[0].Names(), joinAdvice(&running[0], cfg.ClusterName, isNewCard), force)
+			running[0].Names(), joinAdvice(&running[0], cfg.ClusterName, isNewCard, by), force)
 	case len(running) > 0:
 		return fmt.Errorf("the cluster has no leader, but its data is still on %s, and may be newer than the backup: "+
 			"see limpet help failed-node. %s", running[0].Names(), force)
@@ -64,13 +63,13 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 }
 
 // joinAdvice says how this machine gets the data of a cluster that runs.
-func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool) string {
+func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool, by installer) string {
 	if !isNewCard {
 		return "If only this member is broken, stop it, and run: limpet member rejoin"
 	}
 	host, _, _ := net.SplitHostPort(c.Members.Addresses()[0])
 	command := "limpet server"
-	if os.Getenv("INSTALL_LIMPET_STARTS") != "" {
+	if by.starts {
 		command = "sh install.sh"
 	}
 	flags := " --join " + shell.Word(host)

@@ -1,0 +1,174 @@
+package copies
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+
+	"limpet/archive"
+	"limpet/backup"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/server"
+)
+
+// machineRestore rebuilds a member with its settings, keys and files. It is the job of --config-file, which install.sh
+// gives.
+type machineRestore struct {
+	*backupRestore
+	config *configRestore
+}
+
+func (r machineRestore) run() error {
+	r.cluster = cmp.Or(r.cluster, r.config.doc.Value("cluster-name"))
+	if err := r.chooseLine(); err != nil {
+		return err
+	}
+	if err := r.mergeSettings(); err != nil {
+		return err
+	}
+	if r.installer.isRestoring && hasWholeMember(r.cfg.DataDir) {
+		return r.runAroundData()
+	}
+	if err := r.checkDataDir(); err != nil {
+		return err
+	}
+
+	if err := r.prepareMember(); err != nil {
+		return err
+	}
+	d, err := r.buildDatabase()
+	if err != nil {
+		return err
+	}
+	if err := r.checkSite(&d.Restoring); err != nil {
+		return err
+	}
+
+	isService := r.installer.isRestoring && r.config.file == connect.InstalledConfigFile
+	r.files.isNewK3sCard = isService && r.restoresK3s()
+	if err := r.restoreFiles(d.filesRev); err != nil {
+		return err
+	}
+	if err := r.config.write(); err != nil {
+		return err
+	}
+	if r.old != nil {
+		d.BackupValues = r.old.BackupValues
+	}
+	if err := r.fillDirectory(d); err != nil {
+		return err
+	}
+
+	// The configuration file has the backup that the operator wants.
+	r.result.OldBackup = nil
+	setup.WarnOfMemberSettings(r.c, r.config.file) // the settings are the newest, but k3s's files may be older
+	return r.printResult()
+}
+
+// mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.
+func (r machineRestore) mergeSettings() error {
+	members, err := r.readMember(true)
+	if err != nil {
+		return err
+	}
+	lacksNewestKey := r.old != nil && r.old.Encrypted && r.line.PublicKey() == "" && len(r.line.Summary().Ranges) > 0
+	if lacksNewestKey && !r.config.isGiven("backup-public-key") && !r.config.isTrial() {
+		return errors.New("the cluster has replaced this recovery key, so the restore would bring back old secrets. " +
+			"Put the old and the new recovery key into one file. If the new one is lost, give --backup-public-key")
+	}
+	r.explainSettings(members.all)
+
+	if r.old != nil {
+		r.takeBucketKeys()
+	}
+	if err := r.config.merge(r.old, members.replaces, r.c.String("from"), r.line.PublicKey()); err != nil {
+		return err
+	}
+	r.config.apply(&r.cfg)
+
+	r.files.own = r.config.ownFiles(r.old)
+	if len(r.files.roots) == 0 {
+		r.files.roots = r.config.includes(r.old)
+	}
+	isUnknown := r.old == nil && len(r.files.roots) == 0 && !r.config.isGiven("backup-include")
+	if isUnknown && r.line.Summary().FilesRevision > 0 {
+		r.files.roots = []string{"/"} // an older release has shipped files, but not the setting
+	}
+	return nil
+}
+
+// prepareMember writes the key files, checks the settings, which name those files, and makes the member's directories.
+func (r machineRestore) prepareMember() error {
+	if err := r.config.writeKeyFiles(r.old); err != nil {
+		return err
+	}
+	if err := r.config.doc.Check(r.c.App.ErrWriter, serverflags.Settings()); err != nil {
+		return fmt.Errorf("the member could not start with the restored settings: %w", err)
+	}
+	return errors.Join(r.config.makeFolder(r.cfg.DataDir), r.config.makeFolder(r.cfg.WALDir))
+}
+
+// checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for
+// the installed service: files in another directory harm nothing, and the member looks again when it starts.
+func (r machineRestore) checkSite(restoring *server.Restoring) error {
+	restoring.Site.IsTrial = r.config.isTrial()
+	c, cfg := r.c, r.cfg
+	flags := r.config.doc.Flags()
+	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
+	if urls := flags["listen-peer-urls"]; urls != "" {
+		cfg.ListenPeerURLs = cmdline.SplitList(urls)
+	}
+	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
+	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
+	err := checkSite(c, cfg, restoring, r.installer)
+	isForService := r.installer.starts || r.config.file == connect.InstalledConfigFile
+	if err != nil && !isForService {
+		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
+			"or see limpet help rehearsal")
+		return c.Context.Err()
+	}
+	return err
+}
+
+// takeBucketKeys stores the keys with which the restore has read its bucket, in place of other ones in the backup.
+// Those may be revoked by now.
+func (r machineRestore) takeBucketKeys() {
+	from, to := r.c.String("from"), cmp.Or(r.config.doc.Value("backup"), r.old.Flags["backup"])
+	if !backup.IsBucket(from) || !backup.IsBucket(to) || r.config.isGiven("s3-access-key") {
+		return
+	}
+	given, _ := backupplace.BucketSettings(r.c, backup.DefaultS3(), from) // the place was opened with them
+	keys, _ := given.At(from).WithFoundKeys()
+	next := backup.S3{Endpoint: cmp.Or(r.old.Flags["s3-endpoint"], keys.Endpoint), Insecure: keys.Insecure}.At(to)
+	isInBackup := r.old.S3SecretKey == keys.SecretKey
+	for _, content := range r.old.Files {
+		isInBackup = isInBackup || bytes.Contains(content, []byte(keys.SecretKey))
+	}
+	if keys.AccessKey == "" || keys.SessionToken != "" || isInBackup || !keys.SameStore(next) {
+		return
+	}
+	r.config.doc.Set("s3-access-key", serverflags.TextNode(keys.AccessKey))
+	r.config.s3Secret = keys.SecretKey
+}
+
+// explainSettings says whose settings are restored, and what the backup lacks.
+func (r machineRestore) explainSettings(members []archive.Settings) {
+	switch {
+	case r.old == nil:
+		r.result.warn("the backup has no settings, as with an older limpet: give the old node's flags again. " +
+			"Without --backup-include, files are no longer backed up")
+	case !r.old.Encrypted:
+		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
+			"back before you start it: /var/lib/rancher/k3s/server/token")
+	}
+	if len(members) > 1 && !r.c.IsSet("member") {
+		r.result.note(fmt.Sprintf("the backup has the settings of %s; using those of %s (--member chooses others)",
+			memberNames(members), printer.Printable(r.old.Name)))
+	}
+}

@@ -1,0 +1,29 @@
+package copies
+
+import (
+	"fmt"
+	"strings"
+)
+
+// filesRestore restores the files of --files, and no data. It is also the job of a restore that names no target.
+type filesRestore struct{ *backupRestore }
+
+func (r filesRestore) run() error {
+	if len(r.files.roots) == 0 || r.c.IsSet("at") {
+		return fmt.Errorf("%w, and run:\n    %s", noDataDirError(r.c), r.installLine(nil))
+	}
+	if err := r.chooseLine(); err != nil {
+		return err
+	}
+	if _, err := r.readMember(false); err != nil {
+		return err
+	}
+
+	if err := r.restoreFiles(r.target.Revision); err != nil {
+		return err
+	}
+	if len(r.result.Files) == 0 {
+		return fmt.Errorf("the backup has no files at %s", strings.Join(r.files.roots, ", "))
+	}
+	return r.printResult()
+}
