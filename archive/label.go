@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"time"
 
 	"limpet/backup"
 	"limpet/internal/wait"
@@ -14,6 +15,9 @@ import (
 // maxNoteBytes bounds the JSON files of a line.
 const maxNoteBytes = 1 << 20
 
+// relabelEvery limits how often an older copy lists the line of its original.
+const relabelEvery = time.Minute
+
 // label says whose a line is. It is not encrypted, so that a list needs no key. Earlier releases ignore it.
 type label struct {
 	Name    string `json:"cluster_name,omitempty"`
@@ -21,6 +25,8 @@ type label struct {
 	Process uint64 `json:"process"`   // random; copies of a data directory differ only in this
 	// OlderThan is Lineage.Left while Lineage.IsOlder. A restore of that line replaces this one, too.
 	OlderThan string `json:"older_than,omitempty"`
+	// OriginalRev is how far OlderThan had come when this line was last written; 0: unknown.
+	OriginalRev int64 `json:"original_revision,omitempty"`
 }
 
 func labelPath(line lineName) string { return line.folder() + "/label.json" }
@@ -64,6 +70,9 @@ func namesDiffer(a, b string) bool { return a != "" && b != "" && a != b }
 
 // updateLabel only warns of a failure, since the segments matter more. The next look tries again.
 func (w *lineWriter) updateLabel(ctx context.Context) {
+	w.labelledAt = time.Now()
+	w.labelledRev = w.cfg.Store.Rev()
+
 	warning := ""
 	if err := w.putLabel(ctx); err != nil {
 		warning = "cannot update the backup's label, " +
@@ -71,6 +80,14 @@ func (w *lineWriter) updateLabel(ctx context.Context) {
 	}
 	w.hasPutLabel = warning == ""
 	w.warn(warnLabel, warning)
+}
+
+// relabelOlderCopy keeps label.OriginalRev up to date while an older copy takes writes.
+func (w *lineWriter) relabelOlderCopy(ctx context.Context) {
+	hasChanged := w.cfg.Store.Rev() > w.labelledRev
+	if w.Lineage().IsOlder && hasChanged && time.Since(w.labelledAt) >= relabelEvery {
+		w.updateLabel(ctx)
+	}
 }
 
 // putLabel names this process in the label of its line, and notes which line that replaces.
@@ -84,6 +101,7 @@ func (w *lineWriter) putLabel(ctx context.Context) error {
 	}
 	if l := w.Lineage(); l.IsOlder {
 		own.OlderThan = l.Left
+		own.OriginalRev, _ = newestRevOf(ctx, w.cfg.Place, l.Left) // without it, a restore asks the operator
 	}
 	if own != w.label {
 		if err := writeNote(ctx, w.cfg.Place, w.line, labelPath(w.line), own); err != nil {

@@ -51,6 +51,9 @@ type lineWriter struct {
 	looks       int // that had an answer
 	failedLooks int // in a row
 
+	labelledAt  time.Time // of the last call of updateLabel
+	labelledRev int64     // of the store then
+
 	hasPutLabel   bool // at the last list
 	looksWithList int  // so many of the next looks list the line
 
@@ -105,6 +108,7 @@ func (w *lineWriter) step(ctx context.Context, maxAge time.Duration) error {
 			return err
 		}
 	}
+	w.relabelOlderCopy(ctx)
 	if w.hasBase {
 		w.unlisted = 0
 	} else if w.base == nil && baseErr == nil {

@@ -18,7 +18,7 @@ import (
 // long as none has gone on.
 //
 // Nothing else can decide this. An unrelated cluster may have the same host names and higher revisions, and clocks can
-// be wrong. They only serve to pass over a copy that has itself found its data to be outdated: see wasOnlyTried.
+// be wrong. A copy that has itself found its data to be outdated notes the same about its original: see wasOnlyTried.
 
 // ErrNoSuccessor means that a place has several clusters, and none of them has replaced all others.
 var ErrNoSuccessor = errors.New("limpet cannot tell which one is current")
@@ -100,12 +100,23 @@ func (s *Shipper) noteEnds(ctx context.Context) error {
 	last := slices.MaxFunc(slices.Collect(maps.Keys(noted)), func(a, b string) int {
 		return cmp.Compare(noted[a], noted[b])
 	})
-	old := &Line{place: s.cfg.Place, name: parseLine(last), objects: tree{}}
-	if err := old.list(ctx); err != nil || old.newestRev() <= noted[last] {
+	rev, err := newestRevOf(ctx, s.cfg.Place, last)
+	if err != nil || rev <= noted[last] {
 		return err
 	}
-	noted[last] = old.newestRev()
+	noted[last] = rev
 	return writeNote(ctx, s.cfg.Place, line, replacedPath(line), noted)
+}
+
+// newestRevOf returns how far a line has come.
+func newestRevOf(ctx context.Context, place backup.Objects, line string) (int64, error) {
+	ctx, cancel := wait.WhileProgress(ctx, listTimeout)
+	defer cancel()
+	l := &Line{place: place, name: parseLine(line), objects: tree{}}
+	if err := l.list(ctx); err != nil {
+		return 0, err
+	}
+	return l.newestRev(), nil
 }
 
 // LinesNamed returns the lines of the cluster with this name, and those without a name that replace one of them. For an
@@ -249,31 +260,21 @@ func (l *Line) wasOnlyTried(ctx context.Context, lines []*Line) (bool, error) {
 	if i < 0 {
 		return false, nil
 	}
-	original := lines[i]
-	if err := cmp.Or(l.ListFrom(ctx, 0), original.ListFrom(ctx, 0)); err != nil {
+	if err := l.ListFrom(ctx, 0); err != nil {
 		return false, err
 	}
 
-	var endMs int64
+	first := l.newestRev()
 	for _, o := range l.objects {
-		endMs = max(endMs, o.latest)
-	}
-	return original.revisionsAfter(endMs) >= max(l.revisionsAfter(0), 1), nil
-}
-
-// revisionsAfter returns how many revisions the segments of l have added after a time, in Unix milliseconds.
-func (l *Line) revisionsAfter(ms int64) int64 {
-	first, before := l.newestRev(), int64(0)
-	for _, o := range l.objects {
-		if !o.kind.isSegment() {
-			continue
-		}
-		first = min(first, o.end.Rev)
-		if o.latest != 0 && o.latest <= ms {
-			before = max(before, o.end.Rev)
+		if o.kind.isSegment() {
+			first = min(first, o.end.Rev)
 		}
 	}
-	return l.newestRev() - max(first, before)
+	own := l.newestRev() - first
+	if l.label.OriginalRev == 0 { // as in the labels of v0.7.0
+		return own == 0 && lines[i].newestRev() > first, nil
+	}
+	return lines[i].newestRev()-l.label.OriginalRev >= max(own, 1), nil
 }
 
 func (l *Line) replacesAll(all []*Line) bool {

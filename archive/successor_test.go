@@ -67,6 +67,41 @@ func TestSpareCardWasTried(t *testing.T) {
 	}
 }
 
+// TestSpareCardWasInUse gives the spare a clock that is right, far behind or far ahead. The original has died
+// before the spare's last writes, so a restore must not choose it.
+func TestSpareCardWasInUse(t *testing.T) {
+	for _, offset := range []time.Duration{0, -100 * time.Hour, 100 * time.Hour} {
+		for _, ranBeside := range []bool{false, true} {
+			clones := newClones(t, 2, 1)
+			original, spare := clones[0], clones[1]
+			write := func(c *testCluster, times int) {
+				for range times {
+					c.now = c.now.Add(time.Minute)
+					c.put("a", c.now.String())
+					c.ship()
+				}
+			}
+
+			write(original, 5)
+			spare.now = original.now.Add(offset)
+			if ranBeside {
+				spare.ship()
+				write(original, 5)
+				spare.members[0].labelledAt = time.Now().Add(-relabelEvery)
+			}
+			write(spare, 2)
+
+			if line, err := Successor(t.Context(), original.place); !errors.Is(err, ErrNoSuccessor) {
+				t.Errorf("offset %v, ran beside %t: got %v and %v, want a refusal", offset, ranBeside, line != nil, err)
+			}
+			write(original, 2)
+			if line, err := Successor(t.Context(), original.place); err != nil || line.Cluster() != "abc" {
+				t.Errorf("offset %v, ran beside %t: the original has gone on, got %v", offset, ranBeside, err)
+			}
+		}
+	}
+}
+
 func TestSuccessorFollowsOnlyARecordedChain(t *testing.T) {
 	// The clusters have the IDs 1, 2 and so on, and are written as NAME<FROM. "all" is the note of v0.3.0.
 	for _, row := range []struct{ clusters, name, want string }{
@@ -106,6 +141,28 @@ func TestSuccessorFollowsOnlyARecordedChain(t *testing.T) {
 		}
 		if got != row.want {
 			t.Errorf("%+v: got %s, %v", row, got, err)
+		}
+	}
+}
+
+// TestSpareCardOfAnEarlierRelease has a label without the revision of the original.
+func TestSpareCardOfAnEarlierRelease(t *testing.T) {
+	for _, hasWritten := range []bool{false, true} {
+		clones := newClones(t, 2, 1)
+		original, spare := clones[0], clones[1]
+		original.put("a", "1")
+		original.ship()
+		spare.ship()
+		if hasWritten {
+			spare.put("a", "2")
+			spare.ship()
+		}
+
+		m := spare.members[0]
+		m.label.OriginalRev = 0
+		check(t, writeNote(t.Context(), spare.place, m.line, labelPath(m.line), m.label))
+		if _, err := Successor(t.Context(), spare.place); errors.Is(err, ErrNoSuccessor) != hasWritten {
+			t.Errorf("the spare has written: %t; got the error %v", hasWritten, err)
 		}
 	}
 }
