@@ -111,3 +111,10 @@ func (b *board) hasOpenPeerPort() bool {
 	_, err := server.StoredToken(cfg.DataDir)
 	return b.member.Running && err != nil && cfg.TokenFile+cfg.PeerTLS.Cert == ""
 }
+
+// expectNoFounders gives b a copy of the member's settings, without --bootstrap-expect.
+func (b *board) expectNoFounders() {
+	cfg := *b.member.Config
+	cfg.BootstrapExpect = 0
+	b.member.Config = &cfg
+}

@@ -29,6 +29,9 @@ type facts struct {
 	isAlone    bool // with the new settings
 	staysAlone bool // it expects no other members either
 
+	// beginsAlone: the member is a founder, and is to get k3s's data. Founders begin empty, so the others must join it.
+	beginsAlone bool
+
 	hasBootstrap bool // the member has k3s's bootstrap data
 	hasFinalizer bool
 	isLockedOut  bool
@@ -40,6 +43,7 @@ type facts struct {
 	settingsFit  func(single bool) bool
 }
 
+// readFacts changes neither b nor the machine.
 func (b *board) readFacts(ctx context.Context) (*facts, error) {
 	from, err := b.findSource(ctx)
 	if err != nil {
@@ -60,11 +64,13 @@ func (b *board) readFacts(ctx context.Context) (*facts, error) {
 		settingsFit:  func(single bool) bool { return b.settingsFit(ctx, single) },
 	}
 
-	if from.Kind != "" && !f.noImport && b.waitsForFounders() && len(cfg.Join) == 0 {
-		// Founders begin empty. So this one begins alone, and the others join it.
+	f.beginsAlone = from.Kind != "" && !f.noImport && b.waitsForFounders() && len(cfg.Join) == 0
+	if f.beginsAlone {
 		settings["bootstrap-expect"] = ""
 		settings["expect-witness"] = ""
-		cfg.BootstrapExpect = 0
+		next := *b // the remaining facts are about the member with its new settings
+		next.expectNoFounders()
+		b = &next
 	}
 	f.isAlone = b.isAlone()
 	f.isWaiting = b.isWaiting()

@@ -25,6 +25,9 @@ func (b *board) planSetup(ctx context.Context) (p plan, err error) {
 	if err != nil {
 		return p, err
 	}
+	if f.beginsAlone {
+		b.expectNoFounders()
+	}
 
 	p.Found = b.describe(ctx, f, t)
 	const release = "remove the etcd role from the nodes"

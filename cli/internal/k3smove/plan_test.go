@@ -2,8 +2,14 @@ package k3smove
 
 import (
 	"crypto/sha256"
+	"errors"
+	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
+
+	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/k3s"
 	"limpet/cluster"
@@ -92,5 +98,30 @@ func TestFindToken(t *testing.T) {
 		if got := b.findToken(data); got != want {
 			t.Errorf("k3s has used %q: got %q, want %q", used, got, want)
 		}
+	}
+}
+
+// TestReadFactsChangesNothing has a founder that must begin alone, since k3s has data of its own.
+func TestReadFactsChangesNothing(t *testing.T) {
+	k3sDir := t.TempDir()
+	config := filepath.Join(k3sDir, "config.yaml")
+	err := errors.Join(os.MkdirAll(k3sDir+"/server/db", 0o700),
+		os.WriteFile(k3sDir+"/server/db/state.db", []byte("x"), 0o600),
+		os.WriteFile(config, []byte("data-dir: "+k3sDir), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("K3S_CONFIG_FILE", config)
+	t.Setenv("PATH", "") // no service manager may be asked
+
+	b := newBoard(t, "http://127.0.0.1:1")
+	b.c, b.store, b.hasK3s = cli.NewContext(nil, new(flag.FlagSet), nil), k3s.Installed(), true
+	b.member.Config.BootstrapExpect = 3
+	f, err := b.readFacts(t.Context())
+	if err != nil || !f.beginsAlone || !f.isAlone || f.isWaiting {
+		t.Fatalf("got %+v and %v, want a member that begins alone", f, err)
+	}
+	if got := b.member.Config.BootstrapExpect; got != 3 {
+		t.Errorf("--bootstrap-expect is now %d, want 3", got)
 	}
 }
