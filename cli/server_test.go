@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/cli/internal/clitest"
 	"limpet/cli/internal/logging"
 	"limpet/internal/testbed/sim"
 )
@@ -119,7 +120,7 @@ func TestLoggerRefuses(t *testing.T) {
 
 // TestLogOnATerminal checks that the log is text on a terminal, and JSON in a journal or file.
 func TestLogOnATerminal(t *testing.T) {
-	terminal, _ := openTerminal(t)
+	terminal, _ := clitest.OpenTerminal(t)
 	pipe, _, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/clitest"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/witnesscli"
 	"limpet/cli/printer"
@@ -98,7 +99,7 @@ func TestStatusWrapsOnATerminal(t *testing.T) {
 	report.Findings = finding.List{{Level: finding.Note, Text: "Run this:", Command: strings.Trim(command, "`")}}
 	rows := []memberStatus{board, {Endpoint: "a:1", Error: long}}
 	var piped bytes.Buffer
-	terminal, screen := openTerminal(t)
+	terminal, screen := clitest.OpenTerminal(t)
 	for _, w := range []io.Writer{&piped, terminal} {
 		if err := printStatus(w, report, rows, "text"); err != nil {
 			t.Fatal(err)

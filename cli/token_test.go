@@ -2,16 +2,13 @@ package cli
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
-	"limpet/internal/testbed/linuxtest"
+	"limpet/cli/internal/clitest"
 	"limpet/internal/testbed/sim"
 )
 
@@ -114,37 +111,13 @@ func TestTokenIsNotInALog(t *testing.T) {
 	if err != nil || bytes.Contains(data, []byte(aToken)) || !bytes.Contains(data, []byte("limpet token show")) {
 		t.Errorf("the log got %q, %v", data, err)
 	}
-	terminal, shown := openTerminal(t)
+	terminal, shown := clitest.OpenTerminal(t)
 	showToken(terminal, "/d", aToken)
 	buf := make([]byte, 4096)
 	n, err := shown.Read(buf)
 	if err != nil || !bytes.Contains(buf[:n], []byte(aToken)) {
 		t.Errorf("the terminal shows %q, %v", buf[:n], err)
 	}
-}
-
-// openTerminal opens a pseudo-terminal, and returns both of its ends.
-func openTerminal(t *testing.T) (terminal, screen *os.File) {
-	t.Helper()
-	linuxtest.Need(t, "/dev/pts")
-	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		t.Skipf("this system has no terminals to open: %v", err)
-	}
-	t.Cleanup(func() { _ = screen.Close() })
-	if err := unix.IoctlSetPointerInt(int(screen.Fd()), linuxtest.LockTerminal, 0); err != nil {
-		t.Fatal(err)
-	}
-	n, err := unix.IoctlGetInt(int(screen.Fd()), linuxtest.TerminalNumber)
-	if err != nil {
-		t.Fatal(err)
-	}
-	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Skipf("this system has no terminals to open: %v", err)
-	}
-	t.Cleanup(func() { _ = terminal.Close() })
-	return terminal, screen
 }
 
 // TestSecretOfBucket checks that the secret is neither in the process list nor in a file that all users can

@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -95,7 +96,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 // restore chooses the job. No later step asks for it again.
 func restore(c *cli.Context, version string) error {
 	r := &backupRestore{c: c, source: c.String("from"), cluster: c.String("cluster"), installer: readInstaller()}
-	config, err := readConfigRestore(c, &r.result)
+	config, err := readConfigRestore(c, &r.result, &r.written)
 	if err != nil {
 		return err
 	}
@@ -165,6 +166,7 @@ type backupRestore struct {
 	files     fileRules
 	keys      archive.RecoveryKeys
 	result    restoreResult
+	written   undoLog
 
 	source, cluster string // the backup destination, and the chosen cluster in it; each may be empty
 
@@ -187,7 +189,8 @@ func (r *backupRestore) readSource() error {
 	return nil
 }
 
-// asJob returns a function that reads the flags, calls run, and releases what its steps have opened.
+// asJob returns a function that reads the flags, calls run, and releases what its steps have opened. If run fails
+// before it has completed a member, its writes are undone.
 func (r *backupRestore) asJob(run func() error) func() error {
 	return func() error {
 		if err := r.readFlags(); err != nil {
@@ -201,7 +204,12 @@ func (r *backupRestore) asJob(run func() error) func() error {
 		if r.place != nil {
 			r.place.Close()
 		}
-		return err
+
+		hasMember := r.result.Restored != nil || r.result.KeptData != ""
+		if err != nil && !hasMember {
+			return errors.Join(err, r.written.undo())
+		}
+		return errors.Join(err, r.written.keep())
 	}
 }
 
@@ -312,6 +320,9 @@ type builtDatabase struct {
 }
 
 func (r *backupRestore) buildDatabase() (_ *builtDatabase, err error) {
+	if err := cmp.Or(r.written.save(r.cfg.DataDir), r.written.save(r.cfg.WALDir)); err != nil {
+		return nil, err
+	}
 	if r.folder, err = openImportFolder(r.cfg.DataDir, r.c.String("temp-dir"), ""); err != nil {
 		return nil, err
 	}
@@ -347,7 +358,7 @@ func (r *backupRestore) fillDirectory(d *builtDatabase) error {
 		keys = r.findK3sKeys(data)
 	}
 	r.warnOfK3s(data, keys)
-	if err := k3s.Installed().WriteKeys(keys); err != nil {
+	if err := r.writeK3sKeys(keys); err != nil {
 		return err
 	}
 

@@ -46,18 +46,19 @@ type configRestore struct {
 	s3Secret string // given now, or else found by merge
 	restored map[string]string
 	result   *restoreResult
+	written  *undoLog
 }
 
 // readConfigRestore reads the file, and the flags of limpet server in the arguments. It returns nil without
 // --config-file.
-func readConfigRestore(c *cli.Context, result *restoreResult) (r *configRestore, err error) {
+func readConfigRestore(c *cli.Context, result *restoreResult, written *undoLog) (r *configRestore, err error) {
 	if c.String("config-file") == "" {
 		if c.IsSet("owner") {
 			return nil, errors.New("--owner needs --config-file")
 		}
 		return nil, nil
 	}
-	r = &configRestore{result: result}
+	r = &configRestore{result: result, written: written}
 	if r.file, err = filepath.Abs(c.String("config-file")); err != nil {
 		return nil, err
 	}
@@ -292,6 +293,9 @@ func (r *configRestore) writeKeyFile(path string, content []byte) error {
 		return fmt.Errorf("the old node had %s in its data directory, which must be empty now: give another --data-dir",
 			path)
 	}
+	if err := r.written.beforeWrite(path); err != nil {
+		return err
+	}
 	if err := safefile.MakeDirs(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -331,8 +335,14 @@ func (r *configRestore) ownFiles(old *archive.Settings) []string {
 	return files
 }
 
-// write writes the token and the configuration file.
+// write makes the member's directories, and writes the token and the configuration file.
 func (r *configRestore) write() error {
+	if err := errors.Join(r.makeFolder(r.doc.Value("data-dir")), r.makeFolder(r.doc.Value("wal-dir"))); err != nil {
+		return err
+	}
+	if err := r.written.beforeWrite(r.file, r.doc.Value(serverflags.NotifyURLFileFlag)); err != nil {
+		return err
+	}
 	if err := safefile.MakeDirs(filepath.Dir(r.file), 0o755); err != nil {
 		return err
 	}
@@ -363,6 +373,11 @@ func (r *configRestore) writeToken() error {
 	}
 	file := r.doc.Value("token-file")
 	inFile, err := server.ReadTokenFile(file)
+	if inFile != r.token {
+		if err := r.written.beforeWrite(file, file+".before"); err != nil {
+			return err
+		}
+	}
 	if err == nil && inFile != r.token {
 		if err := safefile.Write(file+".before", []byte(inFile+"\n")); err != nil {
 			return err
@@ -380,7 +395,7 @@ func (r *configRestore) makeFolder(dir string) error {
 	if dir == "" || r.owner == nil {
 		return nil
 	}
-	if err := safefile.MakeDirs(filepath.Dir(dir), 0o755); err != nil {
+	if err := r.makeParents(dir); err != nil {
 		return err
 	}
 	if err := safefile.MakeDirs(dir, 0o700); err != nil {
@@ -395,4 +410,15 @@ func (r *configRestore) makeFolder(dir string) error {
 		return err
 	}
 	return errors.Join(os.Chmod(dir, 0o700), os.Chown(dir, r.owner.UID, r.owner.GID))
+}
+
+// makeParents makes the missing directories above dir, so that the owner can pass through them.
+func (r *configRestore) makeParents(dir string) error {
+	if r.owner == nil {
+		return nil
+	}
+	if err := r.written.save(dir); err != nil {
+		return err
+	}
+	return safefile.MakeDirs(filepath.Dir(dir), 0o755)
 }

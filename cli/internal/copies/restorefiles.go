@@ -113,6 +113,14 @@ func (r *backupRestore) restoreRoots(rev int64, roots []string, all archive.Bund
 	}
 	r.result.Files = append(r.result.Files, files.Files("/")...)
 	r.result.MissingFiles = append(r.result.MissingFiles, missing...)
+
+	isPresent := func(path string) bool {
+		_, err := os.Stat(path)
+		return err == nil
+	}
+	if err := r.written.beforeWrite(slices.DeleteFunc(files.Files("/"), isPresent)...); err != nil {
+		return err
+	}
 	return files.WriteFiles()
 }
 
@@ -152,6 +160,14 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 func (r *backupRestore) findK3sKeys(data k3s.Restored) k3s.Keys {
 	find := func(matches func([]byte) bool) []byte { return r.line.FindFile(r.c.Context, matches) }
 	return k3s.Installed().FindKeys(data, find)
+}
+
+func (r *backupRestore) writeK3sKeys(keys k3s.Keys) error {
+	d := k3s.Installed()
+	if err := r.written.beforeWrite(d.FilesOfKeys(keys)...); err != nil {
+		return err
+	}
+	return d.WriteKeys(keys)
 }
 
 func (r *backupRestore) warnOfK3s(data k3s.Restored, keys k3s.Keys) {

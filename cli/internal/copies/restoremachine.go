@@ -39,7 +39,10 @@ func (r machineRestore) run() error {
 		return err
 	}
 
-	if err := r.prepareMember(); err != nil {
+	if err := r.writeAndCheckKeys(); err != nil {
+		return err
+	}
+	if err := r.config.makeParents(r.cfg.DataDir); err != nil { // the database is built there
 		return err
 	}
 	d, err := r.buildDatabase()
@@ -103,15 +106,24 @@ func (r machineRestore) mergeSettings() error {
 	return nil
 }
 
-// prepareMember writes the key files, checks the settings, which name those files, and makes the member's directories.
-func (r machineRestore) prepareMember() error {
+// writeAndCheckKeys has the only writes that come before a refusal: the checks of the settings and of the site read the
+// key files.
+func (r machineRestore) writeAndCheckKeys() error {
+	source := "cluster " + r.line.Cluster()
+	if r.old != nil {
+		source += ", member " + printer.Printable(r.old.Name) + ","
+	}
+	if err := r.written.useMarker(r.config.file+".restoring", source); err != nil {
+		return err
+	}
+
 	if err := r.config.writeKeyFiles(r.old); err != nil {
 		return err
 	}
 	if err := r.config.doc.Check(r.c.App.ErrWriter, serverflags.Settings()); err != nil {
 		return fmt.Errorf("the member could not start with the restored settings: %w", err)
 	}
-	return errors.Join(r.config.makeFolder(r.cfg.DataDir), r.config.makeFolder(r.cfg.WALDir))
+	return nil
 }
 
 // checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for

@@ -148,6 +148,9 @@ func (r *backupRestore) removeLeftovers(files archive.Bundle, d k3s.Datastore) e
 	for _, path := range files.Files("/") {
 		there, err := os.ReadFile(path)
 		if err == nil && d.IsGenerated(path, there) && !bytes.Equal(there, files[path].Data) {
+			if err := r.written.beforeWrite(path); err != nil {
+				return err
+			}
 			if err := os.Remove(path); err != nil {
 				return err
 			}

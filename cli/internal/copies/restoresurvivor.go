@@ -24,7 +24,7 @@ func (r machineRestore) runAroundData() error {
 		return err
 	}
 
-	if err := r.prepareMember(); err != nil {
+	if err := r.writeAndCheckKeys(); err != nil {
 		return err
 	}
 	r.files.keepsPresent = true
@@ -75,5 +75,5 @@ func (r machineRestore) restoreSecretsKey() error {
 		return nil
 	}
 	data := readK3sData(filepath.Join(r.cfg.DataDir, datadir.DatabaseFile), func(string) {})
-	return d.WriteKeys(k3s.Keys{Secrets: r.findK3sKeys(data).Secrets})
+	return r.writeK3sKeys(k3s.Keys{Secrets: r.findK3sKeys(data).Secrets})
 }

@@ -114,24 +114,6 @@ func (d Datastore) FindKeys(r Restored, find func(matches func([]byte) bool) []b
 	return found
 }
 
-// WriteKeys leaves the token for limpet k3s setup. It keeps a replaced key for Secrets under another name.
-func (d Datastore) WriteKeys(found Keys) error {
-	if found.Token != nil {
-		if err := WriteInstallToken(string(found.Token)); err != nil {
-			return err
-		}
-	}
-	if found.Secrets == nil {
-		return nil
-	}
-	for _, file := range []string{d.ServerFile(rotatedFiles["EncryptionHash"]), d.SecretsKeyFile()} {
-		if err := os.Rename(file, file+".before-restore"); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return archive.Bundle{d.SecretsKeyFile(): {Mode: 0o600, Data: found.Secrets}}.WriteFiles()
-}
-
 // RestoreWarning says why k3s would not work on restored data, and what to do; "" if it finds no reason.
 func (d Datastore) RestoreWarning(r Restored, found Keys) string {
 	const (
@@ -166,4 +148,43 @@ func (d Datastore) RestoreWarning(r Restored, found Keys) string {
 			" from here to each other server"
 	}
 	return ""
+}
+
+// WriteKeys leaves the token for limpet k3s setup. It keeps a replaced key for Secrets under another name.
+func (d Datastore) WriteKeys(found Keys) error {
+	if found.Token != nil {
+		if err := WriteInstallToken(string(found.Token)); err != nil {
+			return err
+		}
+	}
+	if found.Secrets == nil {
+		return nil
+	}
+	for _, file := range d.filesOfSecretsKey() {
+		if err := os.Rename(file, file+beforeRestore); err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+	}
+	return archive.Bundle{d.SecretsKeyFile(): {Mode: 0o600, Data: found.Secrets}}.WriteFiles()
+}
+
+// beforeRestore is the suffix of a file that WriteKeys has moved aside.
+const beforeRestore = ".before-restore"
+
+func (d Datastore) filesOfSecretsKey() []string {
+	return []string{d.ServerFile(rotatedFiles["EncryptionHash"]), d.SecretsKeyFile()}
+}
+
+// FilesOfKeys returns the files that WriteKeys may create, replace or remove.
+func (d Datastore) FilesOfKeys(found Keys) (files []string) {
+	if found.Token != nil {
+		files = append(files, InstallTokenFile)
+	}
+	if found.Secrets == nil {
+		return files
+	}
+	for _, file := range d.filesOfSecretsKey() {
+		files = append(files, file, file+beforeRestore)
+	}
+	return files
 }
