@@ -42,8 +42,11 @@ type configRestore struct {
 	owner  *safefile.Owner // of the token, the key files and the data; nil: the user of this process
 	unset  []string        // flags that must not be restored
 
+	flagsBefore map[string]string // of before
+
 	token    string // given now, or else found by merge; empty: the member has none
 	s3Secret string // given now, or else found by merge
+	s3CA     []byte // given now
 	restored map[string]string
 	result   *restoreResult
 	written  *undoLog
@@ -71,6 +74,7 @@ func readConfigRestore(c *cli.Context, result *restoreResult, written *undoLog) 
 	if r.doc, err = serverflags.ReadDocument(r.file, r.before); err != nil {
 		return nil, err
 	}
+	r.flagsBefore = r.doc.Flags()
 	set := setup.ConfigCommand().Subcommands[0]
 	set.Action = func(given *cli.Context) error { return r.takeFlags(c, given) }
 	app := &cli.App{
@@ -193,7 +197,7 @@ func (r *configRestore) merge(old *archive.Settings, replaces bool, from, public
 		r.leaveOutPlaces(flags)
 	}
 	if r.s3Secret != "" {
-		flags.values["s3-secret-key-file"] = r.beside("s3-secret-key")
+		flags.values["s3-secret-key-file"] = r.beside(s3SecretCopy)
 	}
 	if name, ok := strings.CutPrefix(filepath.Dir(r.file), "/etc/"); ok && !r.isGiven("data-dir") {
 		flags.values["data-dir"] = cmp.Or(flags.values["data-dir"], "/var/lib/"+name) // as install.sh has it
@@ -253,7 +257,10 @@ func (r *configRestore) writeKeyFiles(old *archive.Settings) error {
 		maps.Copy(contents, old.Files)
 	}
 	if r.s3Secret != "" {
-		contents[r.beside("s3-secret-key")] = []byte(r.s3Secret + "\n")
+		contents[r.beside(s3SecretCopy)] = []byte(r.s3Secret + "\n")
+	}
+	if r.s3CA != nil {
+		contents[r.beside(s3CACopy)] = r.s3CA
 	}
 	named, restored := serverflags.KeyFiles(r.doc.Flags()), serverflags.KeyFiles(r.restored)
 	var missing []string

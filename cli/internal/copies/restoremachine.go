@@ -1,16 +1,13 @@
 package copies
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 
 	"limpet/archive"
-	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -87,6 +84,9 @@ func (r machineRestore) mergeSettings() error {
 	}
 	r.explainSettings(members.all)
 
+	if err := r.copyBucketFiles(); err != nil {
+		return err
+	}
 	if r.old != nil {
 		r.takeBucketKeys()
 	}
@@ -146,27 +146,6 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 		return c.Context.Err()
 	}
 	return err
-}
-
-// takeBucketKeys stores the keys with which the restore has read its bucket, in place of other ones in the backup.
-// Those may be revoked by now.
-func (r machineRestore) takeBucketKeys() {
-	from, to := r.c.String("from"), cmp.Or(r.config.doc.Value("backup"), r.old.Flags["backup"])
-	if !backup.IsBucket(from) || !backup.IsBucket(to) || r.config.isGiven("s3-access-key") {
-		return
-	}
-	given, _ := backupplace.BucketSettings(r.c, backup.DefaultS3(), from) // the place was opened with them
-	keys, _ := given.At(from).WithFoundKeys()
-	next := backup.S3{Endpoint: cmp.Or(r.old.Flags["s3-endpoint"], keys.Endpoint), Insecure: keys.Insecure}.At(to)
-	isInBackup := r.old.S3SecretKey == keys.SecretKey
-	for _, content := range r.old.Files {
-		isInBackup = isInBackup || bytes.Contains(content, []byte(keys.SecretKey))
-	}
-	if keys.AccessKey == "" || keys.SessionToken != "" || isInBackup || !keys.SameStore(next) {
-		return
-	}
-	r.config.doc.Set("s3-access-key", serverflags.TextNode(keys.AccessKey))
-	r.config.s3Secret = keys.SecretKey
 }
 
 // explainSettings says whose settings are restored, and what the backup lacks.
