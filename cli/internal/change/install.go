@@ -10,6 +10,7 @@ import (
 	"slices"
 	"syscall"
 
+	"limpet/backup"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cluster"
@@ -133,7 +134,11 @@ func (c installation) checkIdentity() error {
 // replaceAdvice says how a backup can replace the member's data. A member that has a backup is not on a new card, so
 // it must not be told to uninstall k3s.
 func (c installation) replaceAdvice() string {
-	const inPlace = "To replace the data of a working node, run sudo limpet restore"
+	inPlace := "To replace the data of a working node, run sudo limpet restore"
+	keys := c.old.Snapshots.S3
+	if backup.IsBucket(installer("RESTORE_FROM")) && keys.AccessKey+keys.CredentialsFile != "" {
+		inPlace = "An uninstall deletes the bucket's credentials in " + c.beside(".") + ", so keep a copy. " + inPlace
+	}
 	script := c.serviceName() + "-uninstall.sh"
 	if c.old.Backup.Place != "" {
 		return inPlace + ". To replace its settings too, run " + script + " first"

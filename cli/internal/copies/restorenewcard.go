@@ -2,75 +2,25 @@ package copies
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"limpet/archive"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/serverflags"
 	"limpet/internal/member/kubeservers"
-	"limpet/internal/shell"
+	"limpet/internal/member/settings"
 )
 
 // A new card has one path of recovery: install.sh --restore-from. This file leads to it from limpet restore, and
 // clears it of what an earlier installation has left.
 
-// keyCopy is the file in which the user is asked to save the recovery key.
-const keyCopy = "recovery.key"
-
-// installLine returns the command that does this restore on a new card. It omits secrets. removed has the
-// directories that are gone by then.
-func (r *backupRestore) installLine(removed []string) string {
-	c := r.c
-	line := shell.New("sh", "install.sh", "--restore-from", cmp.Or(r.source, "PLACE"))
-	if file := r.lastingKeyFile(removed); file != "" {
-		line = line.With("--recovery-key-file", file)
-	}
-
-	if !r.target.Time.IsZero() {
-		line = line.With("--restore-at", r.target.Time.Format(time.RFC3339Nano))
-	}
-	if r.cluster != "" {
-		line = line.With("--restore-cluster", r.cluster)
-	}
-	for _, name := range []string{"revision", "member"} {
-		if c.IsSet(name) {
-			line = line.With("--restore-"+name, c.String(name))
-		}
-	}
-	for _, f := range serverflags.S3KeyFlags() {
-		if name := f.Names()[0]; c.IsSet(name) && name != "s3-secret-key" && name != "s3-session-token" {
-			line = line.With("--" + name + "=" + c.String(name))
-		}
-	}
-	return line.String()
-}
-
-// lastingKeyFile returns the file of the recovery key, or "" without a key. It returns keyCopy if the key did not
-// come from a file, or if an uninstaller may remove that file.
-func (r *backupRestore) lastingKeyFile(removed []string) string {
-	file := r.c.String("recovery-key-file")
-	path, err := filepath.Abs(file)
-	switch {
-	case len(r.keys) == 0:
-		return ""
-	case err != nil, file == "", file == "-":
-		return keyCopy
-	case slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(path, dir+"/") }):
-		return keyCopy
-	}
-	return file
-}
-
-// reinstallAdvice returns a text with one command line. That line deletes nothing if a file of the restore is missing.
+// reinstallAdvice returns a text with one command line.
 func (r nodeRestore) reinstallAdvice(uninstall string) string {
 	text := "this backup is from another installation, and limpet restore does not bring back limpet's settings and " +
 		"token.\nOn a new card, run this instead, in the directory of install.sh. " + change.UninstallWarning + ".\n"
@@ -78,15 +28,10 @@ func (r nodeRestore) reinstallAdvice(uninstall string) string {
 		text += "First uninstall on the other nodes too, and let them join afterwards.\n"
 	}
 
-	removed := []string{
-		filepath.Dir(change.InstalledFile()), r.board.Config.DataDir, "/etc/rancher", "/var/lib/rancher",
-	}
-	guard := shell.New("ls", "install.sh")
-	if r.lastingKeyFile(removed) == keyCopy {
-		text += "First save the recovery key as " + keyCopy + " in that directory.\n"
-		guard = guard.With(keyCopy)
-	}
-	return fmt.Sprintf("%s    %s && %s && %s\n", text, guard, uninstall, r.installLine(removed))
+	cfg := &r.board.Config
+	cmd := r.installCommand(cfg.Snapshots.S3, filepath.Dir(change.InstalledFile()), cfg.DataDir,
+		filepath.Dir(settings.NoteFile(cfg)), "/etc/rancher", "/var/lib/rancher")
+	return text + cmd.after(uninstall)
 }
 
 // checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s

@@ -3,6 +3,8 @@ package copies
 import (
 	"fmt"
 	"strings"
+
+	"limpet/backup"
 )
 
 // filesRestore restores the files of --files, and no data. It is also the job of a restore that names no target.
@@ -10,7 +12,9 @@ type filesRestore struct{ *backupRestore }
 
 func (r filesRestore) run() error {
 	if len(r.files.roots) == 0 || r.c.IsSet("at") {
-		return fmt.Errorf("%w, and run:\n    %s", noDataDirError(r.c), r.installLine(nil))
+		cmd := r.installCommand(backup.DefaultS3())
+		advice := strings.TrimSpace(fmt.Sprintf("and run:\n    %s\n%s", cmd.restore, cmd.hints))
+		return fmt.Errorf("%w, %s", noDataDirError(r.c), advice)
 	}
 	if err := r.chooseLine(); err != nil {
 		return err
