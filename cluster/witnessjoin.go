@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"limpet/cluster/plan"
+	"limpet/internal/site"
 	"limpet/raftfsm"
 	"limpet/txn"
 	"limpet/witness/link"
@@ -31,7 +32,7 @@ func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string,
 	}
 	switch current := ms.Witness(); {
 	case h.Cluster != 0 && h.Cluster != w.self.Identity().Cluster:
-		return fmt.Sprintf("for its own cluster, %x. To join this one, it needs an empty data directory", h.Cluster), false
+		return fmt.Sprintf("for its own cluster, %x. %s", h.Cluster, site.NeedsEmptyLog), false
 	case ms.WasRemoved(h.ID):
 		return "for its removal to be complete", false
 	case n.Leader() == 0 && current != nil && current.ID != h.ID:
@@ -40,8 +41,7 @@ func (w *witnessLinks) waitingFor(n *raftfsm.Node, l *witnessLink) (text string,
 	case n.Leader() == 0:
 		return "for the nodes to elect a leader", false
 	case h.Cluster != 0 && ms.Member(h.ID) == nil:
-		return "for an empty data directory: it was a member before the cluster was restored, and has the old log",
-			false
+		return "with the log that it had before the cluster was restored. " + site.NeedsEmptyLog, false
 	case len(old) > 0:
 		return "for all members to support witnesses: upgrade " + strings.Join(old, ", "), false
 	case starting:

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -206,7 +207,9 @@ func (w *witnessLinks) keepInformed(ctx context.Context, n *raftfsm.Node, l *wit
 				message.Credentials, token = credentials, issuer
 			}
 		}
-		if !reflect.DeepEqual(&message, told) {
+		// A witness with another log may not be ready to drop it yet.
+		hasOtherLog := strings.HasSuffix(info.Waiting, site.NeedsEmptyLog)
+		if hasOtherLog || !reflect.DeepEqual(&message, told) {
 			if message.Applied = applied; l.Inform(ctx, message) == nil {
 				if told == nil && info.Voter {
 					w.self.noteIdleWitness(n, l.Newest())
@@ -236,6 +239,9 @@ func (w *witnessLinks) infoFor(n *raftfsm.Node, l *witnessLink) link.Info {
 	info := link.Info{Voter: hasVote(n, id), Removed: ms.WasRemoved(id) && !inRaft(n, id), Recovered: ms.Recovered}
 	if from := w.self.Identity().Site; len(ms.Boards()) > 1 && !from.IsTrial { // one board alone may be a mistake
 		info.Recovered = cmp.Or(info.Recovered, uint64(from.From))
+		if site.Replaces(from.Origin, site.ID(l.Witness.Cluster)) { // it may have missed a cluster in between
+			info.Recovered = l.Witness.Cluster
+		}
 	}
 	if !info.Voter {
 		info.Waiting, _ = w.waitingFor(n, l)

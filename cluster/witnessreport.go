@@ -10,6 +10,7 @@ import (
 
 	"limpet/cluster/internal/report"
 	"limpet/internal/finding"
+	"limpet/internal/site"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -100,7 +101,12 @@ func (w *witnessLinks) addWarnings(n *raftfsm.Node, r *Report) {
 	for _, l := range w.all() {
 		if !hasVote(n, l.Witness.ID) {
 			text, _ := w.waitingFor(n, l)
-			report.Warn(r, finding.WitnessWaits, fmt.Sprintf("witness %s is waiting %s", l.Witness.Name, text))
+			kind := finding.WitnessWaits
+			if strings.HasSuffix(text, site.NeedsEmptyLog) {
+				kind = kind.Run("touch " + site.WitnessRejoinFile(site.WitnessDir, l.Witness.ID))
+				text += ": if it does not join by itself, create a file in its data directory, on its machine"
+			}
+			report.Warn(r, kind, fmt.Sprintf("witness %s is waiting %s", l.Witness.Name, text))
 			isJoining = true
 		} else if l.Newest().Is(link.DelaysVote) && r.Leader == "" && r.Waiting == "" {
 			r.Waiting = "for another node, which may have newer data. If that node does not return, " +

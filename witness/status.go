@@ -10,6 +10,8 @@ import (
 
 	"limpet/internal/crosssite"
 	"limpet/internal/damage"
+	"limpet/internal/shell"
+	"limpet/internal/site"
 	"limpet/witness/link"
 )
 
@@ -76,10 +78,13 @@ func (w *Witness) Status() Status {
 		s.Waiting = "to be accepted: " + refusal
 	case s.connectedBoards() > 0:
 	case len(connected) > 0 && own.Cluster != 0 && connected[0].Cluster != own.Cluster:
-		s.Waiting = fmt.Sprintf("for a node of cluster %x: %s belongs to cluster %x. To join that cluster, "+
-			"start the witness with an empty data directory", own.Cluster, connected[0].Name, connected[0].Cluster)
+		s.Waiting = fmt.Sprintf("for a node of cluster %x: %s belongs to cluster %x. %s",
+			own.Cluster, connected[0].Name, connected[0].Cluster, site.NeedsEmptyLog)
 	case len(connected) == 0 || s.Waiting == "":
 		s.Waiting = strings.Join(append([]string{"for a node to answer"}, failures...), "; ")
+	}
+	if strings.HasSuffix(s.Waiting, site.NeedsEmptyLog) {
+		s.Waiting += site.BeforeRejoinCommand + shell.Line("touch", site.WitnessRejoinFile(w.cfg.Dir, own.ID))
 	}
 	return s
 }

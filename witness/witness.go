@@ -19,6 +19,7 @@ import (
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
+	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/safefile"
 	"limpet/witness/link"
@@ -220,10 +221,9 @@ func (w *Witness) inform(from *caller, data []byte) error {
 	case info.Refused != "":
 		w.noteRefusal(from.Name + " refuses it: " + info.Refused)
 		return nil
+	case w.mayDropLog(own, from, info):
+		return w.startAnew()
 	case own.Cluster != 0 && own.Cluster != from.Cluster:
-		if info.Recovered == own.Cluster && time.Since(own.leaderSeen) > recoveredTimeout {
-			return w.startAnew()
-		}
 		return nil
 	case info.Removed:
 		defer w.setRemoved()
@@ -238,6 +238,19 @@ func (w *Witness) inform(from *caller, data []byte) error {
 			c.Credentials = info.Credentials
 		}
 	})
+}
+
+// mayDropLog reports whether the witness has lost its leader, and the cluster of a board replaces its own or the
+// operator says so.
+func (w *Witness) mayDropLog(own *summary, from *caller, info link.Info) bool {
+	if own.Cluster == 0 || info.Voter || time.Since(own.leaderSeen) <= recoveredTimeout {
+		return false
+	}
+	if own.Cluster != from.Cluster && info.Recovered == own.Cluster {
+		return true
+	}
+	_, err := os.Stat(site.WitnessRejoinFile(w.cfg.Dir, own.ID))
+	return err == nil
 }
 
 func (w *Witness) noteRefusal(text string) {
@@ -273,6 +286,7 @@ func (w *Witness) startAnew() error {
 	if err := w.voter.change(func(s *state) { *s = next }); err != nil {
 		return err
 	}
+	_ = os.Remove(site.WitnessRejoinFile(w.cfg.Dir, next.FormerID)) // if it stays, it has no effect
 	w.cfg.Logger.Warn("the cluster was recovered as a new one: the witness joins it with an empty log")
 	w.mu.Lock()
 	w.info = link.Info{}

@@ -61,6 +61,9 @@ func (o *Origin) replaced() []ID {
 	return slices.DeleteFunc(ids, func(id ID) bool { return id == 0 })
 }
 
+// Replaces reports whether the cluster with the origin o is known to replace the cluster id.
+func Replaces(o Origin, id ID) bool { return slices.Contains(o.replaced(), id) }
+
 // Overrule adds a cluster to Overruled.
 func (o *Origin) Overrule(id ID) { o.Overruled = withWords(o.Overruled, id.String()) }
 

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"strings"
 
 	"limpet/cli/internal/witnesscli"
 	"limpet/internal/finding"
+	"limpet/internal/site"
 	"limpet/server/datadir"
 )
 
@@ -38,6 +40,10 @@ func (e *examination) examineWitness() {
 	case err != nil:
 		e.add(finding.NoAnswer, finding.Sentence(err.Error()))
 		return
+	case strings.Contains(s.Trouble(), site.BeforeRejoinCommand):
+		trouble, command, _ := strings.Cut(s.Trouble(), site.BeforeRejoinCommand)
+		e.add(finding.WitnessCannotVote.Advise("If its own cluster is gone for good, allow that:").Run(command),
+			finding.Sentence("The witness cannot vote: "+trouble))
 	case s.Trouble() != "":
 		e.add(finding.WitnessCannotVote, finding.Sentence("The witness cannot vote: "+s.Trouble()))
 	case !isTested:
