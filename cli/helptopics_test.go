@@ -22,7 +22,7 @@ func TestAccidentsLeadToTheirCommands(t *testing.T) {
 		"was deleted":         "limpet revert --namespace",
 		"the only node":       "install.sh --restore-from",
 		"card of several":     "limpet k3s add-node --replace",
-		"two of three":        "limpet recover --data-dir",
+		"two of three":        "sudo limpet recover",
 		"database is damaged": "limpet check --salvage",
 	} {
 		topics := matches(accident+`.* limpet (?:help )?(\S+)`, mustRun(t, "--help"))

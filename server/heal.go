@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/damage"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
-	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
 	"limpet/sqlstore"
 )
@@ -100,8 +100,8 @@ func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 	}
 	if err != nil {
 		s.env.log.Error("the database could not be repaired; trying again. If there is no other copy, "+
-			"stop this member and run the command shown",
-			"command", datadir.SalvageCommand(s.replica.dir.Path()), "error", err)
+			"run the command shown; without a service, first stop this member",
+			"command", settings.SalvageCommand(&s.env.cfg.Config), "error", err)
 		return
 	}
 	s.env.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
@@ -125,11 +125,12 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 			}
 			if !p.local.KnowsOtherBoards() {
 				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
-					"To salvage the readable data, run: %s", file, datadir.SalvageCommand(p.dir.Path()))
+					"To salvage the readable data, run: %s", file, settings.SalvageCommand(&p.cfg.Config))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
-				"If all other members are permanently lost, stop this member and run the command shown",
-				"command", datadir.SalvageCommand(p.dir.Path()), "file", file, "error", err)
+				"If all other members are permanently lost, run the command shown; "+
+				"without a service, first stop this member",
+				"command", settings.SalvageCommand(&p.cfg.Config), "file", file, "error", err)
 			pause = min(pause, max(maxStartPause, 100*time.Since(began)), maxRunningPause)
 			for left := pause; left > 0 && p.prospects(ctx, disks) == before; left -= lookAgainPause {
 				wait.Sleep(ctx.Done(), min(left, lookAgainPause))

@@ -217,7 +217,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		V2EventBytes:   keymemory.V2EventBytes(c.Plan().Keys),
 		MemoryBytes:    c.Plan().Store / 4,
 		Fetch:          a.local.FetchEntries,
-		SalvageCommand: datadir.SalvageCommand(c.DataDir),
+		SalvageCommand: settings.SalvageCommand(&c.Config),
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {

@@ -65,9 +65,16 @@ func (c *card) use(t *testing.T) {
 	t.Setenv("INSTALL_LIMPET_SYSTEMD_DIR", c.path("units"))
 	connect.InstalledConfigFile = c.config() // cleanEnv restores it
 
-	before := isRoot
+	noInput, err := os.Open(os.DevNull)
+	c.must(err)
+	stdin, wasRoot := os.Stdin, isRoot
+	os.Stdin = noInput
 	isRoot = func() bool { return true }
-	t.Cleanup(func() { c.t, c.tools, isRoot = outer, outerTools, before })
+	t.Cleanup(func() {
+		c.t, c.tools = outer, outerTools
+		os.Stdin, isRoot = stdin, wasRoot
+		_ = noInput.Close()
+	})
 }
 
 func (c *card) must(errs ...error) {
@@ -183,10 +190,7 @@ func (c *card) answer(line string) {
 	terminal, keyboard := clitest.OpenTerminal(c.t)
 	_, err := keyboard.WriteString(line + "\n")
 	c.must(err)
-
-	before := os.Stdin
-	os.Stdin = terminal
-	c.t.Cleanup(func() { os.Stdin = before })
+	os.Stdin = terminal // use restores it
 }
 
 // run runs a command line, and returns both of its outputs.
@@ -224,14 +228,21 @@ func (c *card) files() map[string]string {
 	return files
 }
 
-// wantRefusal runs a command line that must fail with a text, and must change no file. It returns the whole error.
-func (c *card) wantRefusal(line, text string) string {
+// wantError runs a command line that must fail with a text. It returns the whole error.
+func (c *card) wantError(line, text string) string {
 	c.t.Helper()
-	before := c.files()
 	out, err := c.run(line)
 	if err == nil || !strings.Contains(err.Error(), text) {
 		c.t.Fatalf("limpet %s: got %v, want %q\n%s", line, err, text, out)
 	}
+	return err.Error()
+}
+
+// wantRefusal is wantError for a command that must change no file.
+func (c *card) wantRefusal(line, text string) string {
+	c.t.Helper()
+	before := c.files()
+	refusal := c.wantError(line, text)
 
 	after := c.files()
 	for path := range before {
@@ -242,5 +253,5 @@ func (c *card) wantRefusal(line, text string) string {
 			c.t.Errorf("limpet %s: %s is %q, and was %q", line, path, got, before[path])
 		}
 	}
-	return err.Error()
+	return refusal
 }

@@ -1,22 +1,18 @@
 package copies
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
-	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -47,10 +43,11 @@ func CheckCommand() *cli.Command {
 			"The salvage builds a new database from the intact parts of the database, the log, the backup\n" +
 			"and the snapshots. It lists the losses, and saves the list as lost.txt. The corrupt files are\n" +
 			"kept in the directory before-salvage. As after a restore, revisions are raised and the history\n" +
-			"is dropped. Then start the member as before. If the salvage is interrupted, repeat it.",
+			"is dropped. The command asks, and restarts limpet and k3s. On a stopped member, --data-dir only\n" +
+			"changes that directory. If the salvage is interrupted, repeat it.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
-			&cli.BoolFlag{Name: "salvage", Usage: "rebuild a stopped, standalone member from its intact data"},
+			&cli.BoolFlag{Name: "salvage", Usage: "rebuild a standalone member from its intact data"},
 			recoverykey.Flag(),
 			printer.OutputFlag(),
 		},
@@ -60,7 +57,7 @@ func CheckCommand() *cli.Command {
 				return err
 			}
 			if c.Bool("salvage") {
-				err = salvageMember(c, cfg)
+				err = salvage(c, cfg)
 			} else {
 				err = checkMember(c, cfg)
 			}
@@ -152,72 +149,5 @@ func printFindings(w io.Writer, findings []server.CheckFinding, limit int) {
 	}
 	if len(findings) > limit {
 		_, _ = fmt.Fprintf(w, "and %s\n", plural.Count(len(findings)-limit, "more finding"))
-	}
-}
-
-func salvageMember(c *cli.Context, cfg server.Config) error {
-	keys, err := recoverykey.Read(c)
-	if err != nil {
-		return err
-	}
-	cfg.Backup.Place = cmp.Or(cfg.Backup.Place, os.Getenv("LIMPET_BACKUP"))
-	progress := new(fileProgress)
-	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
-		Checking: server.Checking{Progress: progress.update}, Keys: archive.RecoveryKeys(keys),
-		Confirm: func(warning string) bool {
-			progress.clear()
-			return program.Agrees(c, warning+"\nType yes to salvage it anyway:\n")
-		},
-	}, slog.New(slog.DiscardHandler))
-	progress.clear()
-	switch {
-	case err != nil:
-		return err
-	case c.String("output") == "json":
-		return printer.JSON(c.App.Writer, salvaged)
-	}
-	return printSalvaged(c.App.Writer, salvaged)
-}
-
-func printSalvaged(w io.Writer, s server.Salvaged) error {
-	printFindings(w, s.Findings, maxListed)
-	if !s.Changed {
-		_, err := fmt.Fprintln(w, "nothing was changed; start the member as before")
-		return err
-	}
-	printRevisionNotes(w, s.Notes, s.Warnings)
-	if s.Resumed {
-		printList(w, "finished an interrupted salvage, which reported", s.Losses, s.LossesFile)
-	} else {
-		printLosses(w, s)
-		_, _ = fmt.Fprintf(w, "salvaged %s; the member is now cluster %s, at revision %d\n",
-			plural.Count(s.Keys, "key"), s.ClusterID, s.Revision)
-	}
-	_, err := fmt.Fprintf(w, "the damaged files are in %s; delete that directory once everything works\n"+
-		"start the member as before, and replace the card or disk\n%s", s.OldFiles, restartClientsText)
-	return err
-}
-
-func printLosses(w io.Writer, s server.Salvaged) {
-	if s.IsEmpty() {
-		_, _ = fmt.Fprintln(w, "nothing is lost")
-	}
-	printList(w, "losses", s.Losses, s.LossesFile)
-	printList(w, "these keys were deleted, since their values are lost", s.LostKeys, s.LossesFile)
-	printList(w, "these keys may be stale or missing, or may exist although they were deleted",
-		s.DoubtfulKeys, s.LossesFile)
-}
-
-// printList prints the first items under a title. file has all of them.
-func printList(w io.Writer, title string, items []string, file string) {
-	if len(items) == 0 {
-		return
-	}
-	_, _ = fmt.Fprintf(w, "%s:\n", title)
-	for _, item := range items[:min(len(items), maxListed)] {
-		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(item))
-	}
-	if len(items) > maxListed {
-		_, _ = fmt.Fprintf(w, "  and %d more, see %s\n", len(items)-maxListed, file)
 	}
 }

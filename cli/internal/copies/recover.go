@@ -1,6 +1,8 @@
 package copies
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +12,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/cmdline"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
@@ -25,14 +29,15 @@ func RecoverCommand(version string) *cli.Command {
 		Usage: "after a permanent loss of quorum: form a new cluster from one surviving member",
 		Description: "Use this if half of the voters or more have died, but this node has its data. If no node has\n" +
 			"data, use limpet restore. If the cluster works, only replace the node: limpet help failed-node.\n\n" +
-			"Run the command on a stopped member while the other surviving members run. It compares their\n" +
-			"data, and names the member with the newest data. If you run it on that member, it creates a\n" +
-			"new single-member cluster with all of that member's data. The cluster gets a new ID and higher\n" +
-			"revisions, so that clients notice the change. Then start the member as before.\n\n" +
+			"    sudo limpet recover\n\n" +
+			"The command stops limpet, and compares the data of the surviving members, which must run. If\n" +
+			"this member has the newest data, it asks, makes it a new cluster with higher revisions, and\n" +
+			"restarts limpet and k3s. On a stopped member, --data-dir only changes that directory.\n\n" +
 			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
 			"separate directory. Add other members with limpet member add, and start them without data.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", Usage: "data directory of the stopped member", EnvVars: serverflags.EnvVars("data-dir"), Required: true},
+			&cli.StringFlag{Name: "data-dir", EnvVars: serverflags.EnvVars("data-dir"),
+				Usage: "data directory of a stopped member (default: the installed member's)"},
 			&cli.StringFlag{Name: "token", Usage: "the cluster's secret", EnvVars: serverflags.EnvVars("token")},
 			&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
 			&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate of this member, if members have their own certificates", EnvVars: serverflags.EnvVars("peer-cert-file")},
@@ -47,60 +52,177 @@ func RecoverCommand(version string) *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			cfg := server.DefaultConfig()
-			cfg.DataDir, cfg.Token, cfg.TokenFile, cfg.Version = c.String("data-dir"), c.String("token"), c.String("token-file"), version
-			cfg.PeerTLS.Cert, cfg.PeerTLS.Key, cfg.PeerTLS.TrustedCA = c.String("peer-cert-file"), c.String("peer-key-file"), c.String("peer-trusted-ca-file")
-			cfg.PeerAutoTLS = c.Bool("peer-auto-tls")
-			log, err := logging.Open("error", "text", "stderr")
-			if err != nil {
-				return err
+			node := findNodeToRepair(c)
+			if node == nil {
+				return recoverDirectory(c, version)
 			}
-			defer log.Close()
-			r, err := server.OpenRecovery(cfg, log.Logger)
-			if err != nil {
-				return err
-			}
-			return errors.Join(recoverMember(c, r), r.Close())
+			return node.Run(c, func() error { return recoverNode(c, node, version) })
 		},
 	}
 }
 
-func recoverMember(c *cli.Context, r *server.Recovery) error {
-	survey, err := r.Survey(c.Context)
+// recoverDirectory is the job for a member that the user stops and starts.
+func recoverDirectory(c *cli.Context, version string) error {
+	if !c.IsSet("data-dir") {
+		return cmdline.NewUsageError(errors.New("limpet recover needs --data-dir, or sudo on an installed node"))
+	}
+
+	cfg := recoverConfig(c, &server.Config{}, version)
+	done, err := recoverMember(c, cfg, "")
+	if done == nil {
+		return err
+	}
+	return errors.Join(err, done.printForStopped(c.App.Writer))
+}
+
+// recoverNode is the job for the installed member.
+func recoverNode(c *cli.Context, node *change.Node, version string) error {
+	if node.MembersWithLeader(c.Context) > 0 {
+		return errors.New("this member has a leader, so the cluster has a quorum, and needs no recovery. " +
+			"To replace a lost node, see limpet help failed-node")
+	}
+
+	resume, err := node.StopForRepair(c.Context, c.App.ErrWriter)
 	if err != nil {
 		return err
 	}
-	if err := printSurvey(c.App.Writer, survey, c.String("output")); err != nil {
+
+	done, err := recoverMember(c, recoverConfig(c, &node.Config, version), restartsText)
+	if done == nil {
+		return errors.Join(err, resume())
+	}
+	w := c.App.Writer
+	if err != nil || done.lacksChanges { // the user must decide about the warning
+		return errors.Join(err, done.printForStopped(w))
+	}
+
+	_, _ = fmt.Fprintln(w, done.text)
+	if err := node.StartRepaired(c.Context, c.App.ErrWriter); err != nil {
 		return err
 	}
-	best := survey.Best()
-	for _, m := range survey.Members {
-		if m.Leader {
-			return fmt.Errorf("member %s, %s, has a leader, so the cluster has a quorum: just start this member", m.ID, m.Name)
-		}
+	return done.printNextSteps(w, node.Config.K3s)
+}
+
+// recoverConfig returns what a recovery needs to call the other members: the flags, or else the settings of member.
+func recoverConfig(c *cli.Context, member *server.Config, version string) server.Config {
+	cfg := server.DefaultConfig()
+	cfg.Version = version
+	cfg.DataDir = cmp.Or(c.String("data-dir"), member.DataDir)
+	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
+	if _, err := server.StoredToken(cfg.DataDir); err != nil && cfg.Token+cfg.TokenFile == "" {
+		cfg.Token, cfg.TokenFile = member.Token, member.TokenFile
 	}
-	switch {
-	case survey.Quorum() && !r.Unfinished(): // A second recovery is refused, too, since members that have not joined the first new cluster would be left behind.
-		return errors.New("this member and the reachable ones form a quorum, so nothing is lost: " +
-			"just start this member. If it finds no leader, limpet doctor says what to do")
-	case c.Bool("dry-run"):
-		return nil
-	case !best.Here && !c.Bool("here"):
-		return fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
+
+	cfg.PeerTLS.Cert = cmp.Or(c.String("peer-cert-file"), member.PeerTLS.Cert)
+	cfg.PeerTLS.Key = cmp.Or(c.String("peer-key-file"), member.PeerTLS.Key)
+	cfg.PeerTLS.TrustedCA = cmp.Or(c.String("peer-trusted-ca-file"), member.PeerTLS.TrustedCA)
+	cfg.PeerAutoTLS = c.Bool("peer-auto-tls") || member.PeerAutoTLS
+	return cfg
+}
+
+// recovered is the result of a recovery.
+type recovered struct {
+	text         string
+	survey       *server.Survey
+	hasToken     bool
+	lacksChanges bool // a backup or a snapshot is newer than the member
+}
+
+// recoverMember compares the stopped member with the others, asks, and recovers it. The result is nil unless the
+// member is recovered. effects is a part of the question, in whole lines.
+func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recovered, err error) {
+	log, err := logging.Open("error", "text", "stderr")
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	r, err := server.OpenRecovery(cfg, log.Logger)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+
+	survey, err := r.Survey(c.Context)
+	if err := cmp.Or(err, context.Cause(c.Context)); err != nil { // after a signal, no member has answered
+		return nil, err
+	}
+	if err := printSurvey(c.App.Writer, survey, c.String("output")); err != nil {
+		return nil, err
+	}
+	if err := checkQuorumIsLost(survey, r.Unfinished()); err != nil || c.Bool("dry-run") {
+		return nil, err
+	}
+	if best := survey.Best(); !best.Here && !c.Bool("here") {
+		return nil, fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
 			"or give --here to discard that member's newer writes", best.ID, best.Name)
-	case !c.Bool("yes-i-lost-quorum") && !program.Agrees(c,
-		"The members that do not answer must never run again with their data.\nWrites that only those members had "+
-			"will be lost. Type yes to form a new cluster from this member: "):
-		return errors.New("nothing was changed")
 	}
+
+	_, noToken := server.StoredToken(cfg.DataDir)
+	done := &recovered{survey: survey, hasToken: noToken == nil || cfg.Token+cfg.TokenFile != ""}
+	if !c.Bool("yes-i-lost-quorum") && !program.Agrees(c, recoverQuestion(done.hasToken, effects)) {
+		return nil, errors.New("nothing was changed")
+	}
+
 	r.Earlier.Members = installedMembers(c)
 	id, rev, err := r.Run()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	printRevisionNotes(c.App.Writer, r.Notes, r.Warnings)
-	_, err = fmt.Fprintf(c.App.Writer, "this member is now the only one of cluster %s, at revision %d; start it as before\n%s",
-		id, rev, restartClientsText)
+	done.text = fmt.Sprintf("this member is now the only one of cluster %s, at revision %d", id, rev)
+	done.lacksChanges = r.LacksChanges
+	return done, nil
+}
+
+// checkQuorumIsLost also refuses a second recovery, since members that have not joined the first new cluster would be
+// left behind.
+func checkQuorumIsLost(survey *server.Survey, isUnfinished bool) error {
+	for _, m := range survey.Members {
+		if m.Leader {
+			return fmt.Errorf("member %s, %s, has a leader, so the cluster has a quorum: just start this member",
+				m.ID, m.Name)
+		}
+	}
+	if survey.Quorum() && !isUnfinished {
+		return errors.New("this member and the reachable ones form a quorum, so nothing is lost: " +
+			"just start this member. If it finds no leader, limpet doctor says what to do")
+	}
+	return nil
+}
+
+func recoverQuestion(hasToken bool, effects string) string {
+	text := "The members that do not answer must never run again with their data.\n"
+	if hasToken {
+		text = "Recover only if the members that do not answer are not running: else there will be two clusters.\n"
+	}
+	return text + "Writes that only those members had will be lost.\n" + effects +
+		"Type yes to form a new cluster from this member: "
+}
+
+func (r *recovered) printForStopped(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "%s; start it as before\n%s", r.text, restartClientsText)
+	return err
+}
+
+// printNextSteps says what remains to be done for the other nodes.
+func (r *recovered) printNextSteps(w io.Writer, isK3s bool) error {
+	var text strings.Builder
+	for _, m := range r.survey.Members {
+		name := shell.Filter(m.Name)
+		switch {
+		case m.Here, m.Witness, m.Name == "", m.Name == "(removed)":
+		case !r.hasToken:
+			fmt.Fprintf(&text, "Add %s again with limpet member add, and start it without data.\n", name)
+		case m.Answers:
+			fmt.Fprintf(&text, "%s joins by itself. If it runs k3s, then run there: sudo systemctl restart k3s\n", name)
+		case isK3s:
+			addNode := shell.Line("sudo", "limpet", "k3s", "add-node", "--replace", name)
+			fmt.Fprintf(&text, "To replace %s, run:\n    %s\n", name, addNode)
+		default:
+			fmt.Fprintf(&text, "To replace %s, run:\n    sudo limpet member add-node\n", name)
+		}
+	}
+	_, err := io.WriteString(w, text.String())
 	return err
 }
 

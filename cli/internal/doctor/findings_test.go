@@ -114,7 +114,7 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 	await(t, members[0], "m3 has not answered for 2 minutes.")
 	members[1].Stop()
 	await(t, members[0], broken, "[no-leader]: m1 has no leader", "It reaches 1 of 3 voters, and needs 2.",
-		"limpet recover --help", "!limpet member remove")
+		"limpet recover", "!limpet member remove")
 	membertest.Start(t, members[1].Config)
 	membertest.Start(t, members[2].Config)
 	await(t, members[0], healthy)

@@ -10,7 +10,7 @@ func TestAdviceInPod(t *testing.T) {
 	const page = "limpet help kubernetes/"
 	t.Setenv("NAMESPACE", "shop")
 	for f, inPod := range map[finding.Finding]string{
-		finding.NoLeader.Run("limpet recover --help").New("No quorum."):    page + "recover-a-lost-quorum",
+		finding.NoLeader.Run("limpet recover").New("No quorum."):           page + "recover-a-lost-quorum",
 		finding.NoLeader.New("An election."):                               "",
 		finding.BackupWarning.New("New. If you expected that data, stop."): page + "restore-all-pods",
 		finding.BackupWarning.New("Another warning."):                      finding.BackupWarning.Command,

@@ -115,7 +115,7 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 		f.Text += fmt.Sprintf(" It reaches %d of %d voters, and needs %d.", voters-len(lost), voters, needed)
 		f.Remedy = "Bring back " + strings.Join(lost, " or ") + ". If the others work, only " + r.Name +
 			" is cut off. Only if the others are permanently lost, run:"
-		f.Command = "limpet recover --help"
+		f.Command = "limpet recover"
 	}
 	f.Text += r.waitingText()
 	r.add(f)

@@ -68,6 +68,15 @@ func NoteFile(c *Config) string {
 	return site.NoteFile(c.DataDir)
 }
 
+// SalvageCommand returns the command that salvages the member.
+func SalvageCommand(c *Config) string {
+	command := "limpet check --salvage" + DataDirFlag(c)
+	if c.Service.Name != "" {
+		return "sudo " + command
+	}
+	return command
+}
+
 // DataDirFlag returns a space and the flag by which a command finds the member, or "" if it needs none.
 func DataDirFlag(c *Config) string {
 	if c.Service.Name == "limpet" {

@@ -272,7 +272,7 @@ func (c *checker) advise(ofMember int) {
 	if c.Running {
 		begin = "Leave the member running."
 	}
-	salvage := datadir.SalvageCommand(c.cfg.DataDir)
+	salvage := settings.SalvageCommand(c.cfg)
 	switch {
 	case ofMember == 0:
 	case c.Witness:

@@ -85,6 +85,8 @@ type recoveryRevision struct {
 	Earlier Earlier
 	// Notes and Warnings are set by Run, as in Restored.
 	Notes, Warnings []string
+	// LacksChanges is set by Run if a backup or a snapshot is newer than the member. One of Warnings names it.
+	LacksChanges bool
 }
 
 // OpenRecovery opens the data directory of a stopped member.
@@ -226,6 +228,7 @@ func (r *Recovery) Run() (clusterID string, rev int64, err error) {
 	}
 	newest := choice.search.Highest(func(t startrev.Trace) bool { return t.Cluster == id.Cluster() })
 	if had := max(choice.rev, rev-choice.bump); newest.Revision > had {
+		r.LacksChanges = true
 		r.Warnings = append(r.Warnings, fmt.Sprintf("this member's data ends at revision %d, but %s has revision %d. "+
 			"To keep those changes, restore that copy instead of starting this member",
 			had, newest.Where, newest.Revision))

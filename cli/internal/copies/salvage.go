@@ -1,0 +1,132 @@
+package copies
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/archive"
+	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
+	"limpet/cli/printer"
+	"limpet/internal/plural"
+	"limpet/server"
+)
+
+// salvage chooses the job. A script that has stopped the service cannot answer a question, so it also starts it.
+func salvage(c *cli.Context, cfg server.Config) error {
+	keys, err := readRecoveryKeys(c)
+	if err != nil {
+		return err
+	}
+
+	node := findNodeToRepair(c)
+	if node != nil && (printer.IsTerminal(os.Stdin) || node.Service.IsRunning(c.Context)) {
+		return node.Run(c, func() error { return salvageNode(c, node, keys) })
+	}
+	salvaged, err := salvageMember(c, cfg, keys)
+	if err != nil {
+		return err
+	}
+	return printSalvaged(c, salvaged, false)
+}
+
+// salvageNode is the job for the installed member. It asks again only if the salvage seems to be a mistake.
+func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) error {
+	if node.MembersWithLeader(c.Context) > 1 {
+		return errors.New("this member has a leader, and needs no salvage: it repairs itself from the other members")
+	}
+	const question = "This stops limpet, and rebuilds the member from its intact data. Its old files are kept.\n" +
+		restartsText + "Type yes to continue: "
+	if !program.Agrees(c, question) {
+		return errors.New("nothing was changed")
+	}
+
+	resume, err := node.StopForRepair(c.Context, c.App.ErrWriter)
+	if err != nil {
+		return err
+	}
+	salvaged, err := salvageMember(c, node.Config, keys)
+	if err != nil {
+		return errors.Join(err, resume())
+	}
+	err = printSalvaged(c, salvaged, true) // the losses matter even if the start fails
+	if !salvaged.Changed {
+		return errors.Join(err, resume())
+	}
+	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
+}
+
+func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys) (server.Salvaged, error) {
+	cfg.Backup.Place = cmp.Or(cfg.Backup.Place, os.Getenv("LIMPET_BACKUP"))
+	progress := new(fileProgress)
+	defer progress.clear()
+	return server.Salvage(c.Context, cfg, server.Salvaging{
+		Checking: server.Checking{Progress: progress.update}, Keys: keys,
+		Confirm: func(warning string) bool {
+			progress.clear()
+			return program.Agrees(c, warning+"\nType yes to salvage it anyway:\n")
+		},
+	}, slog.New(slog.DiscardHandler))
+}
+
+// printSalvaged prints the result. startsMember is set if the command goes on to do that.
+func printSalvaged(c *cli.Context, s server.Salvaged, startsMember bool) error {
+	w := c.App.Writer
+	if c.String("output") == "json" {
+		return printer.JSON(w, s)
+	}
+
+	unchanged := "nothing was changed; start the member as before"
+	next := "start the member as before, and replace the card or disk\n" + restartClientsText
+	if startsMember {
+		unchanged = "nothing was changed"
+		next = "replace the card or disk, and any other nodes of the old cluster: see limpet help failed-node\n"
+	}
+
+	printFindings(w, s.Findings, maxListed)
+	if !s.Changed {
+		_, err := fmt.Fprintln(w, unchanged)
+		return err
+	}
+	printRevisionNotes(w, s.Notes, s.Warnings)
+	if s.Resumed {
+		printList(w, "finished an interrupted salvage, which reported", s.Losses, s.LossesFile)
+	} else {
+		printLosses(w, s)
+		_, _ = fmt.Fprintf(w, "salvaged %s; the member is now cluster %s, at revision %d\n",
+			plural.Count(s.Keys, "key"), s.ClusterID, s.Revision)
+	}
+	_, err := fmt.Fprintf(w, "the damaged files are in %s; delete that directory once everything works\n%s",
+		s.OldFiles, next)
+	return err
+}
+
+func printLosses(w io.Writer, s server.Salvaged) {
+	if s.IsEmpty() {
+		_, _ = fmt.Fprintln(w, "nothing is lost")
+	}
+	printList(w, "losses", s.Losses, s.LossesFile)
+	printList(w, "these keys were deleted, since their values are lost", s.LostKeys, s.LossesFile)
+	printList(w, "these keys may be stale or missing, or may exist although they were deleted",
+		s.DoubtfulKeys, s.LossesFile)
+}
+
+// printList prints the first items under a title. file has all of them.
+func printList(w io.Writer, title string, items []string, file string) {
+	if len(items) == 0 {
+		return
+	}
+	_, _ = fmt.Fprintf(w, "%s:\n", title)
+	for _, item := range items[:min(len(items), maxListed)] {
+		_, _ = fmt.Fprintf(w, "  %s\n", printer.Printable(item))
+	}
+	if len(items) > maxListed {
+		_, _ = fmt.Fprintf(w, "  and %d more, see %s\n", len(items)-maxListed, file)
+	}
+}
