@@ -80,14 +80,15 @@ var testedElsewhere = map[string]string{
 	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
 	"one-server.md":    "TestOneServerTutorial in e2e/install",
 	"small-etcd.md":    "TestSmallEtcdTutorial in e2e/install",
-	"failed-node.md":   "TestOperations, TestOnlyBoard and TestBoardDiedBesideWitness in e2e/install",
+	"failed-node.md":   "TestOperations and TestBoardDiedBesideWitness in e2e/install",
 	"theft.md":         "TestAfterATheft in e2e/install",
-	"rehearsal.md":     "TestThreeServersTutorial in e2e/install",
+	"restore.md":       "TestOnlyBoard, TestSnapshots, TestManySites and TestThreeServersTutorial in e2e/install",
 }
 
 // blocksNameBoard are the guides in which each block must name its board.
 var blocksNameBoard = []string{
 	"operations.md", "snapshots.md", "upgrade.md", "slow.md", "disk-full.md", "failed-node.md", "revert.md",
+	"restore.md",
 }
 
 // guides are the documents with commands, with their number of boards.

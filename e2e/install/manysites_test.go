@@ -42,7 +42,10 @@ func TestManySites(t *testing.T) {
 	}
 	berlin, paris, spare := cards[0], cards[1], cards[2]
 	pasted := []string{"https://s3.example.org", endpoint}
-	section := func(name string) string { return strings.NewReplacer(pasted...).Replace(manySitesBlock(t, name)) }
+	block := func(page, section string) string {
+		return strings.NewReplacer(pasted...).Replace(manySitesBlock(t, page, section))
+	}
+	section := func(name string) string { return block("many-sites.md", name) }
 
 	spare.addSudoUser()
 	spare.AsUser(from, "curl -sSfLO https://example.org/install.sh\n"+section("Make the image")).MustSucceed()
@@ -76,7 +79,7 @@ func TestManySites(t *testing.T) {
 	paris.Must("etcdctl put later 1 && systemctl restart limpet")
 	paris.waitDoctor("limpet doctor", 0, "is healthy")
 
-	restore := section("Restore a site")
+	restore := block("restore.md", "A node from a disk image")
 	unnamed := strings.ReplaceAll(restore, "--cluster-name berlin", "")
 	checkSays(t, spare.AsUser(from, unnamed).MustFail("berlin"), "paris")
 	spare.AsUser(from, restore).MustSucceed()
@@ -87,10 +90,10 @@ func TestManySites(t *testing.T) {
 	spare.waitDoctor("limpet doctor", 0, "is healthy")
 }
 
-// manySitesBlock returns the text of the block in a section of the page.
-func manySitesBlock(t *testing.T, section string) string {
+// manySitesBlock returns the text of the block in a section of a page.
+func manySitesBlock(t *testing.T, page, section string) string {
 	t.Helper()
-	blocks, err := guide.Blocks(filepath.Join(docs, "many-sites.md"))
+	blocks, err := guide.Blocks(filepath.Join(docs, page))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,8 @@ func TestSnapshots(t *testing.T) {
 	t.Parallel()
 	r := newReader(t, 3, 0)
 	r.installThree()
-	r.follow("snapshots.md", "Take a snapshot yourself", "Restore several boards")
+	r.follow("snapshots.md", "Take a snapshot yourself")
+	r.follow("restore.md", "Go back to an earlier state")
 	r.follow("reference.md", "Restore on three boards at once")
 }
 
@@ -67,7 +68,7 @@ func TestBoardDiedBesideWitness(t *testing.T) {
 	first.Must("limpet snapshot save --dir /var/lib/limpet/snapshots")
 	witness.Must("systemctl stop limpet-witness")
 	r.boards = r.boards[:2]
-	r.follow("snapshots.md", "Restore several boards")
+	r.follow("restore.md", "Go back to an earlier state")
 	witness.Must("rm -r /var/lib/limpet-witness/* && systemctl start limpet-witness")
 	first.waitOutput("limpet doctor || true", "tolerates the loss of any one")
 }
@@ -89,7 +90,7 @@ func TestOnlyBoard(t *testing.T) {
 	card := r.boards[0]
 	card.Must(mountNAS)
 	card.Write(userHome+"/recovery-key", key, 0o644)
-	r.follow("failed-node.md", "Restore the only board")
+	r.follow("restore.md", "All nodes are lost")
 	card.waitValue("before", "the disaster")
 	checkSays(t, card.Read(includedFile), "secret of k3s")
 }

@@ -37,7 +37,7 @@ func TestThreeServersTutorial(t *testing.T) {
 	spare.Write("/home/pi/recovery-key", key+"\n", 0o644)
 	spare.Write("/home/pi/install.sh", u.read(repository+"/install.sh"), 0o644)
 	spare.Write("/home/pi/limpet", u.read(u.home+"/limpet-linux-amd64"), 0o755)
-	u.follow("rehearsal.md")
+	u.follow("restore.md", "Rehearse a restore")
 	u.onScreen("This is a rehearsal")
 
 	u.follow("three-servers.md", "8")

@@ -142,7 +142,7 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 	isForService := r.installer.starts || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
-			"or see limpet help rehearsal")
+			"or see limpet help restore/rehearse-a-restore")
 		return c.Context.Err()
 	}
 	return err

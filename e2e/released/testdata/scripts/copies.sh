@@ -30,6 +30,9 @@ await prints bye limpet get greeting --from /mnt/nas
 works limpet backup verify --from /mnt/nas
 systemctl stop limpet
 same exit_code limpet recover --data-dir /var/lib/limpet
+same exit_code limpet recover --data-dir /var/lib/limpet --dry-run
+same exit_code limpet recover --data-dir /var/lib/limpet --yes-i-lost-quorum
+same exit_code limpet check --salvage
 
 about restores
 works limpet snapshot restore --data-dir from-snapshot --name board1 --token-file /etc/limpet/token snapshot.db
