@@ -176,13 +176,13 @@ const (
 
 // serveReads answers the reads that wait for the leader, until ctx ends.
 func (p *InPlace) serveReads(ctx context.Context) {
-	others := wait.NewSpare(maxDistantRounds - 1)
+	others := wait.NewSpare(maxDistantRounds, distantLeaderTime)
 	defer others.Wait()
 
-	var isDistant atomic.Bool
+	var waited atomic.Int64 // by the newest group
 	p.reads.serve(ctx, func(reads []*placedGet) {
 		reads = slices.Clone(reads) // serve uses them again
-		others.Run(isDistant.Load(), func() { isDistant.Store(p.answerReads(ctx, reads) >= distantLeaderTime) })
+		others.Run(time.Duration(waited.Load()), func() { waited.Store(int64(p.answerReads(ctx, reads))) })
 	})
 }
 

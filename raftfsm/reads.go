@@ -76,15 +76,14 @@ func (n *Node) ReadsLocally() bool {
 // run confirms one index for all waiting reads. Reads that arrive meanwhile need the next index, since writes may have
 // been acknowledged after the leader confirmed the current one. Only over a long round trip do they ask for it at once.
 func (r *reader) run() {
-	others := wait.NewSpare(maxDistantRounds - 1)
+	others := wait.NewSpare(maxDistantRounds, 2*pace.ShortWait)
 	defer others.Wait()
 	for {
 		select {
 		case <-r.node.ctx.Done():
 			return
 		case req := <-r.requests:
-			waiting := r.collect([]*readRequest{req}, 0)
-			others.Run(r.node.transport.RoundTrip() >= pace.ShortWait, func() { r.serve(waiting) })
+			others.Run(2*r.node.transport.RoundTrip(), func() { r.serve(r.collect([]*readRequest{req}, 0)) })
 		}
 	}
 }

@@ -1,28 +1,36 @@
 package wait
 
-import "sync"
+import (
+	"sync"
+	"time"
+)
 
-// Spare lets a loop give its jobs to a few further goroutines. The loop owns them, and calls Wait before it ends.
+// Spare lets the jobs of a loop overlap, if they mostly wait. The loop owns the goroutines, and calls Wait at its end.
 type Spare struct {
 	sync.WaitGroup
-	busy chan struct{} // has a value for each goroutine
+	busy    chan struct{} // has a value for each goroutine
+	longJob time.Duration
 }
 
-// NewSpare returns a Spare with up to n goroutines.
-func NewSpare(n int) *Spare { return &Spare{busy: make(chan struct{}, n)} }
+// NewSpare returns a Spare with up to n goroutines, for jobs that take longJob or more.
+func NewSpare(n int, longJob time.Duration) *Spare {
+	return &Spare{busy: make(chan struct{}, n), longJob: longJob}
+}
 
-// Run starts job on a goroutine, if that is wanted and one is free. Otherwise it runs job itself.
-func (s *Spare) Run(wantsGoroutine bool, job func()) {
-	if wantsGoroutine {
-		select {
-		case s.busy <- struct{}{}:
-			s.Go(func() {
-				job()
-				<-s.busy
-			})
-			return
-		default:
-		}
+// Run runs a job that will probably take so long. It waits for a short job. It waits only for one n-th of a long one,
+// so that the jobs of a busy loop begin at even intervals.
+func (s *Spare) Run(takes time.Duration, job func()) {
+	if takes < s.longJob {
+		job()
+		return
 	}
-	job()
+
+	s.busy <- struct{}{}
+	done := make(chan struct{})
+	s.Go(func() {
+		defer close(done)
+		job()
+		<-s.busy
+	})
+	Sleep(done, takes/time.Duration(cap(s.busy)))
 }

@@ -155,11 +155,12 @@ func (c *leaderConfirmer) voterLocked(id raft.ServerID) *voterAnswers {
 // sendHeartbeats sends a heartbeat to a voter whenever a check needs one. Only for a distant voter does it not wait for
 // the last answer.
 func (c *leaderConfirmer) sendHeartbeats(id raft.ServerID, v *voterAnswers) {
-	others := wait.NewSpare(maxDistantHeartbeats - 1)
+	others := wait.NewSpare(maxDistantHeartbeats, pace.ShortWait)
 	defer others.Wait()
 	for wait.For(c.quit, v.checkDue) {
-		others.Run(c.peer(id).shortestRoundTrip() >= pace.ShortWait, func() {
-			for c.sendHeartbeat(id, v) {
+		others.Run(c.peer(id).shortestRoundTrip(), func() {
+			if c.sendHeartbeat(id, v) {
+				wait.Signal(v.checkDue)
 			}
 		})
 	}
