@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -56,6 +57,9 @@ func (s *StreamLayer) Dial(address string, timeout time.Duration) (net.Conn, err
 // minBytesPerSecond is the slowest network on which messages of raft arrive before their deadline.
 const minBytesPerSecond = 64 << 10
 
+// maxPipelinedBytes is how much a pipeline has written at most, and has no answer for.
+const maxPipelinedBytes = 1 << 20
+
 // maxSilence is how long a member may take no bytes of a call.
 const maxSilence = 30 * time.Second
 
@@ -63,7 +67,8 @@ const maxSilence = 30 * time.Second
 // So each Write extends the deadline by the time that its bytes take on a slow network.
 type raftConn struct {
 	net.Conn
-	deadline time.Time // zero: none
+	deadline time.Time                 // of a single call; zero: none
+	sentBy   atomic.Pointer[time.Time] // when the slowest network has carried what a pipeline has written
 }
 
 // SetDeadline implements net.Conn.
@@ -72,11 +77,28 @@ func (c *raftConn) SetDeadline(t time.Time) error {
 	return c.Conn.SetDeadline(t)
 }
 
-// SetWriteDeadline implements net.Conn. raft uses it for a pipeline, which has only small calls. That may get a
-// connection that was used for single calls before.
+// SetWriteDeadline implements net.Conn. raft uses it for a pipeline, which may get a connection that was used for
+// single calls before.
 func (c *raftConn) SetWriteDeadline(t time.Time) error {
 	c.deadline = time.Time{}
-	return c.Conn.SetWriteDeadline(t)
+	return c.Conn.SetWriteDeadline(t.Add(lineTime(maxPipelinedBytes)))
+}
+
+// SetReadDeadline implements net.Conn. A pipeline uses it for each answer, while it goes on writing.
+func (c *raftConn) SetReadDeadline(t time.Time) error {
+	if sentBy := c.sentBy.Load(); sentBy != nil {
+		t = t.Add(max(time.Until(*sentBy), 0))
+	}
+	return c.Conn.SetReadDeadline(t)
+}
+
+// notePipelined is called before a pipeline writes so many bytes.
+func (c *raftConn) notePipelined(bytes int) {
+	left := lineTime(int64(bytes))
+	if sentBy := c.sentBy.Load(); sentBy != nil {
+		left += max(time.Until(*sentBy), 0)
+	}
+	c.sentBy.Store(new(time.Now().Add(min(left, lineTime(maxPipelinedBytes)))))
 }
 
 // Read implements net.Conn. It returns io.EOF if this member has closed the connection, since raft's decoder keeps no
@@ -91,7 +113,9 @@ func (c *raftConn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *raftConn) Write(b []byte) (int, error) {
-	if !c.deadline.IsZero() {
+	if c.deadline.IsZero() {
+		c.notePipelined(len(b))
+	} else {
 		if err := c.SetDeadline(c.deadline.Add(time.Duration(len(b)) * time.Second / minBytesPerSecond)); err != nil {
 			return 0, err
 		}

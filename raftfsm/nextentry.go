@@ -23,7 +23,7 @@ const (
 type writeCost struct {
 	least    time.Duration // 0 if it is too short to matter
 	toLeader time.Duration // the round trip of a follower
-	overlaps bool          // the time is that of a link, and further syncs cost little
+	overlaps bool          // the time is that of a link, and the members can afford more syncs and bytes
 }
 
 // writeCost returns the current cost at this member.
@@ -38,8 +38,8 @@ func (n *Node) writeCost() (c writeCost) {
 		return writeCost{}
 	}
 
-	own := n.logs.MedianWriteTime()
-	c.least, c.overlaps = max(c.least, own), c.overlaps && own < pace.CardSync
+	c.least = max(c.least, n.logs.MedianWriteTime())
+	c.overlaps = c.overlaps && n.transport.MayOverlap()
 	if c.least < pace.ShortWait {
 		return writeCost{}
 	}

@@ -135,7 +135,7 @@ func (n *Node) openAll() error {
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
-		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime, SyncTime: n.logs.MedianWriteTime,
+		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime,
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{
@@ -263,6 +263,7 @@ func (n *Node) afterStoring(_ []*raft.Log, took time.Duration, bytes int) {
 		n.cfg.Observe.Sync(took, bytes)
 	}
 	n.proposer.logWritten()
+	n.transport.NoteSync(took)
 	if n.pace.NoteWrite(took) {
 		wait.Signal(n.elector.diskIsSlow)
 	}

@@ -9,8 +9,6 @@ import (
 const (
 	// ShortWait is the time below which a sync, or a round trip, costs a write less than its CPU time does.
 	ShortWait = 4 * time.Millisecond
-	// CardSync is the least time that a sync takes on a card. Each sync wears it.
-	CardSync = 2 * time.Millisecond
 	// PauseTime is how long a write, or the applying of a batch, must take to count as a pause.
 	PauseTime = 250 * time.Millisecond
 	// longPause is the longest write of a sound card that has nothing else to do.

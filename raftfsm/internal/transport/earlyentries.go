@@ -134,14 +134,15 @@ func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log, maxBytes i
 	invariants.Equal("early entries have no gaps", a.queue[0].Index+uint64(len(a.queue)-1), a.newest)
 }
 
-// nextRequest returns the next call for the member: early entries if it has or gets the one before them, and if all of
-// them fit into room; else the newest commit. It returns nil if there is nothing to send.
+// nextRequest returns the next call for the member: early entries if it has or gets the one before them, and if the
+// call fits into room; else the newest commit. It returns nil if there is nothing to send.
 func (p *Peer) nextRequest(room int) *raft.AppendEntriesRequest {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if a := p.early; a != nil {
 		a.dropUpTo(p.match)
-		if len(a.queue) > 0 && a.queue[0].Index == p.sentLocked()+1 && a.bytes <= room {
+		isNext := len(a.queue) > 0 && a.queue[0].Index == p.sentLocked()+1
+		if isNext && bytesOf(a.queue[:CountForCall(a.queue)]) <= room {
 			return p.nextEntriesLocked(a)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
-	"limpet/raftfsm/internal/pace"
 )
 
 // passRPCs passes the calls of other members to raft.
@@ -178,10 +177,6 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	})
 }
 
-// fastDiskMark replaces the address in the answer to a heartbeat, which raft does not read. It tells a distant leader
-// that this member has no card.
-const fastDiskMark = "\x01"
-
 // handleHeartbeat calls the handler unless the transport is closed.
 func (t *Transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 	t.heartbeats.RLock()
@@ -190,21 +185,5 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 		rpc.Respond(nil, raft.ErrTransportShutdown)
 		return
 	}
-
-	isDistant := t.cfg.SyncTime != nil && t.RoundTrip() >= longRoundTrip
-	if !isDistant || t.cfg.SyncTime() >= pace.CardSync {
-		handle(rpc)
-		return
-	}
-
-	answers := make(chan raft.RPCResponse, 1)
-	handle(raft.RPC{Command: rpc.Command, RespChan: answers})
-	if len(answers) == 0 {
-		return // raft has been shut down
-	}
-	answer := <-answers
-	if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-		resp.Addr = []byte(fastDiskMark)
-	}
-	rpc.RespChan <- answer
+	t.answerWithDisk(rpc, handle)
 }

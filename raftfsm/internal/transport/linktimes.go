@@ -21,7 +21,6 @@ const (
 type linkTimes struct {
 	heartbeats, writes recentTimes // writes are calls with entries
 	poorUntil          time.Time
-	hasFastDisk        bool // by its newest answer to a heartbeat
 }
 
 // NoteRoundTrip records the duration of a heartbeat.
@@ -35,13 +34,6 @@ func (p *Peer) NoteRoundTrip(took time.Duration) {
 	if isDistant || took >= shortest+resendPause {
 		p.link.poorUntil = time.Now().Add(poorLinkTime)
 	}
-}
-
-// noteDisk records what the answer to a heartbeat says about the member's disk.
-func (p *Peer) noteDisk(answer *raft.AppendEntriesResponse) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.link.hasFastDisk = string(answer.Addr) == fastDiskMark
 }
 
 // MeanRoundTrip includes the waits for lost packets. It is very long for a member that does not answer.
@@ -84,18 +76,10 @@ func (p *Peer) answerTime() time.Duration {
 	return max(p.link.writes.median(), p.link.heartbeats.median())*3/2 + time.Millisecond
 }
 
-// QuickestWrite returns the least time in which one of the members has lately stored entries; 0 if none has. overlaps
-// is true if that member gets further entries meanwhile.
-func (t *Transport) QuickestWrite(ids []raft.ServerID) (took time.Duration, overlaps bool) {
+// QuickestWrite returns the least time in which one of the members has lately stored entries; 0 if none has.
+func (t *Transport) QuickestWrite(ids []raft.ServerID) (took time.Duration, isDistant bool) {
 	id, took := t.fastestBy(ids, func(p *Peer) time.Duration { return p.link.writes.shortest() })
-	if id == "" {
-		return 0, false
-	}
-
-	p := t.Peer(id)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return took, p.needsWindowLocked() && p.link.hasFastDisk
+	return took, id != "" && t.Peer(id).shortestRoundTrip() >= longRoundTrip
 }
 
 // RoundTrip returns the round trip in the newest heartbeat that this member has sent or got; 0 if it has none.

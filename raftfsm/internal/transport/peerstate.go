@@ -53,6 +53,7 @@ type Peer struct {
 	removed                    bool   // it was removed from raft's configuration
 	appendStats                AppendStats
 	link                       linkTimes
+	hasFastDisk                bool // by its newest answer to a heartbeat
 }
 
 func newPeerState() *Peer {

@@ -18,7 +18,7 @@ import (
 //	 2      8     Stalled in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
 //	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian;
-//	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise (since v0.8.0)
+//	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise, and a 1 if mayOverlap (since v0.8.0)
 //
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
@@ -29,7 +29,8 @@ type Question struct {
 	Stalled time.Duration
 	Term    uint64 // of a Candidacy
 
-	roundTrip time.Duration // to the receiver of an ordinary heartbeat
+	roundTrip  time.Duration // to the receiver of an ordinary heartbeat
+	mayOverlap bool          // see Transport.MayOverlap
 }
 
 // QuestionKind says what is asked.
@@ -70,7 +71,10 @@ func encodeQuestion(q Question, applied uint64) []byte {
 	case Candidacy:
 		return binary.BigEndian.AppendUint64(b, q.Term)
 	case noQuestion:
-		return binary.BigEndian.AppendUint64(b, uint64(q.roundTrip))
+		b = binary.BigEndian.AppendUint64(b, uint64(q.roundTrip))
+		if q.mayOverlap {
+			b = append(b, 1)
+		}
 	}
 	return append(b, q.padding()...)
 }
@@ -86,6 +90,7 @@ func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 		q.Term = binary.BigEndian.Uint64(rest)
 	case q.Kind == noQuestion:
 		q.roundTrip = time.Duration(binary.BigEndian.Uint64(rest))
+		q.mayOverlap = len(rest) > 8 && rest[8] == 1
 	}
 	return q, binary.BigEndian.Uint64(b[10:]), true
 }
@@ -152,6 +157,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	case q.Kind == noQuestion:
 		t.behind.Excuse(q.Stalled)
 		t.roundTrip.Store(int64(q.roundTrip))
+		t.mayOverlap.Store(q.mayOverlap)
 		return false
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
 		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)

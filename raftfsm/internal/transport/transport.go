@@ -44,8 +44,6 @@ type Config struct {
 	Answer func(from raft.ServerID, q Question) bool
 	// QuorumTime returns this member's answer to AskQuorumTime. It may take some seconds.
 	QuorumTime func(leaderWrite time.Duration) time.Duration
-	// SyncTime, if set, returns how long a write of this member's log usually takes.
-	SyncTime func() time.Duration
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
@@ -97,6 +95,8 @@ type Transport struct {
 	appendsSent, appendsReceived atomic.Uint64 // calls with entries or commits, without heartbeats
 	entryBytesSent               atomic.Int64
 	roundTrip                    atomic.Int64 // a time.Duration; see RoundTrip
+	mayOverlap                   atomic.Bool
+	fastSyncs                    atomic.Int32 // see fastSyncsNeeded
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -168,9 +168,7 @@ func (t *Transport) AppendEntries(
 			return ErrDeposed
 		}
 		began, beat := time.Now(), *req
-		note := Question{Stalled: pace.LineTime(int(p.callBytes.Load())), roundTrip: p.shortestRoundTrip()}
-		t.roundTrip.Store(int64(note.roundTrip))
-		*questionField(&beat) = encodeQuestion(note, t.cfg.Applied())
+		*questionField(&beat) = encodeQuestion(t.heartbeatNote(p, req.Term), t.cfg.Applied())
 		err := t.appendAsLeader(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		if err == nil {
@@ -205,6 +203,14 @@ func (t *Transport) AppendEntries(
 			return err
 		}
 	}
+}
+
+// heartbeatNote returns what the next heartbeat tells a member.
+func (t *Transport) heartbeatNote(p *Peer, term uint64) Question {
+	note := Question{Stalled: pace.LineTime(int(p.callBytes.Load())), roundTrip: p.shortestRoundTrip()}
+	note.mayOverlap = note.roundTrip >= longRoundTrip && t.decideOverlap(term)
+	t.roundTrip.Store(int64(note.roundTrip))
+	return note
 }
 
 // sendPart sends the next part of req. last is true if no other part follows. raft puts up to

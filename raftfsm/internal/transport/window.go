@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// windowBytes and windowCalls bound what a member has not answered yet. The member reads one call at a time, so the
-	// others wait in its socket, and need no memory of its own.
-	windowBytes = 128 << 10
+	// windowBytes and windowCalls bound what a member has not answered yet. That is as much as a single call may have.
+	// The member reads one call at a time, so the others wait in its socket. Package peer allows the time for it.
+	windowBytes = maxCallBytes
 	windowCalls = 48
 )
 
@@ -60,17 +60,18 @@ func (t *Transport) sendInWindow(id raft.ServerID, p *Peer) {
 // run sends what is due, until the window ends.
 func (w *window) run() {
 	for w.sendDue() {
-		var overdue <-chan time.Time
-		if w.calls.Load() > 0 {
-			overdue = time.After(w.patience - time.Since(w.sentAt))
-		} else if !w.peer.needsWindow() {
-			return
+		isIdle, pause := w.calls.Load() == 0, w.patience-time.Since(w.sentAt)
+		if isIdle {
+			if !w.peer.needsWindow() {
+				return
+			}
+			pause = poorLinkTime
 		}
 
 		select {
 		case <-w.peer.sendSignal:
-		case <-overdue:
-			if !w.revealLoss() {
+		case <-time.After(pause):
+			if !isIdle && !w.revealLoss() {
 				return
 			}
 		case <-w.ended:
@@ -90,7 +91,7 @@ func (w *window) sendDue() bool {
 			if !w.send(req, w.peer.answerTime()) {
 				return false
 			}
-		// More than a window has gathered. A single call can be larger, and gets more time on a slow line.
+		// An entry that is larger than the window needs a single call, which gets more time on a slow line.
 		case w.calls.Load() > 0, !w.peer.exceedsWindow(), !w.t.sendNext(w.id, w.peer):
 			return true
 		}
@@ -150,21 +151,21 @@ func (w *window) readAnswers(stop <-chan struct{}) {
 	}
 }
 
-// roomInWindow returns how many bytes of entries may be sent now. Each call with entries costs the member a sync. So a
-// card gets the next ones only after its answer, all together.
+// roomInWindow returns how many bytes of entries may be sent now. A member that cannot afford more calls gets the next
+// ones only after its answer, all together.
 func (p *Peer) roomInWindow() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	underWay := int(p.callBytes.Load())
-	if underWay > 0 && !p.link.hasFastDisk {
+	if underWay > 0 && !p.affordsOverlapLocked() {
 		return 0
 	}
 	return windowBytes - underWay
 }
 
-// exceedsWindow reports whether more early entries wait than an empty window takes.
+// exceedsWindow reports whether the next early entry is too large for an empty window.
 func (p *Peer) exceedsWindow() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.early != nil && p.early.bytes > windowBytes
+	return p.early != nil && len(p.early.queue) > 0 && len(p.early.queue[0].Data) > windowBytes
 }

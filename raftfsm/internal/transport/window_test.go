@@ -173,6 +173,19 @@ func TestCardGetsEntriesOnlyAfterItsAnswer(t *testing.T) {
 	})
 }
 
+func TestThinLineGetsEntriesOnlyAfterItsAnswer(t *testing.T) {
+	onWindow(t, fastDiskMark, func(_ *testing.T, w *manualWindow) {
+		for range timesKept {
+			w.k.Peer("b").noteWriteTime(3 * distantRoundTrip)
+		}
+		five := w.send(5)
+		sendEarlyToB(w.k, 3, 6, 6)
+		w.expectNothing()
+		five.answer(nil)
+		w.expect(5, 6)
+	})
+}
+
 func TestFailureInTheMiddleOfAWindow(t *testing.T) {
 	for _, failure := range []error{errRefused, io.EOF} {
 		onWindow(t, fastDiskMark, func(t *testing.T, w *manualWindow) {
@@ -236,19 +249,18 @@ func TestWindowIsBounded(t *testing.T) {
 	onWindow(t, fastDiskMark, func(t *testing.T, w *manualWindow) {
 		w.sendBytes(5, windowBytes)
 		full := w.expect(4, 5)
-		w.sendBytes(6, windowBytes)
-		w.sendBytes(7, 1)
+		w.sendBytes(6, windowBytes+1)
 		w.expectNothing()
 
 		full.answer(nil)
-		w.expectCall(t, 6, 7) // a single call
+		w.expectCall(t, 6, 6) // a single call
 		w.answer(nil)
-		w.send(8)
+		w.send(7)
 	})
 }
 
 func TestOverdueCallGetsSuccessors(t *testing.T) {
-	onWindow(t, fastDiskMark, func(_ *testing.T, w *manualWindow) {
+	onWindow(t, fastDiskMark, func(t *testing.T, w *manualWindow) {
 		calls := []*manualCall{w.send(5)}
 		for _, pause := range []time.Duration{1, 2, 4} {
 			time.Sleep(pause*w.k.Peer("b").answerTime() - 1)
@@ -260,8 +272,11 @@ func TestOverdueCallGetsSuccessors(t *testing.T) {
 		for _, call := range calls {
 			call.answer(nil)
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(2 * poorLinkTime)
 		w.expectNothing()
+		if !wait.IsClosed(w.stream.closed) {
+			t.Error("the stream stays open without heartbeats")
+		}
 	})
 }
 
