@@ -34,8 +34,9 @@ type pipe struct {
 	limit    int       // of bytes; 0: bufferBytes
 	ended    bool      // the writer has closed; the last segment is empty, and says so
 
-	resumesAt time.Time // when the last packet that was lost is sent with success
-	packets   platform.Packets
+	resumesAt  time.Time // when the last packet that was lost is sent with success
+	waitsSince time.Time // when that wait began
+	packets    platform.Packets
 }
 
 // segment is a part of what was written. It can be read when it has arrived, and all before it were read.

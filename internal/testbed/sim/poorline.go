@@ -55,7 +55,16 @@ func (l *line) loses(at time.Time) bool {
 func (p *pipe) resendTimeLocked(bytes int) time.Duration {
 	now := time.Now()
 	p.packets.Sent += int32(1 + bytes/packetBytes)
-	first := latest(now, p.resumesAt) // a connection sends nothing new while it waits for a retransmission
+	if !p.resumesAt.After(now) {
+		p.waitsSince = now
+	}
+
+	// After single losses, further packets are sent, so their waits do not add up. After an outage, the connection
+	// sends nothing new until its retransmission.
+	first := now
+	if p.line.downUntil.After(p.waitsSince) {
+		first = latest(now, p.resumesAt)
+	}
 
 	for range 1 + min(bytes, tailBytes)/packetBytes {
 		at := first
