@@ -12,7 +12,7 @@ import (
 const toMoveLeader = 90 * time.Second
 
 func TestLeaderLeavesAPoorLink(t *testing.T) {
-	for name, line := range map[string]sim.Line{"far": {Delay: 50 * time.Millisecond}, "lossy": {Loss: 0.15}} {
+	for name, line := range map[string]sim.Line{"far": {Delay: 50 * time.Millisecond}, "lossy": {Loss: 0.12}} {
 		t.Run(name, func(t *testing.T) {
 			onShapes(t, func(s *story) {
 				old, followers := s.roles()
