@@ -34,6 +34,7 @@ type savedPath struct {
 	path string
 	info fs.FileInfo // nil: it did not exist
 	data []byte
+	link string // the target, if it was a symbolic link
 }
 
 // restoreMarker is the content of the marker file.
@@ -95,7 +96,7 @@ func (u *undoLog) beforeWrite(files ...string) error {
 	return safefile.Write(u.markerFile, data)
 }
 
-// save remembers the content of a regular file, or which parts of a path do not exist.
+// save remembers the content of a regular file, the target of a link, or which parts of a path do not exist.
 func (u *undoLog) save(path string) error {
 	if path == "" || slices.ContainsFunc(u.saved, func(s savedPath) bool { return s.path == path }) {
 		return nil
@@ -107,6 +108,10 @@ func (u *undoLog) save(path string) error {
 		u.saved = append(u.saved, savedPath{path: path})
 		return err
 	}
+	if link, err := os.Readlink(path); err == nil { // a write replaces the link, and not its target
+		u.saved = append(u.saved, savedPath{path: path, info: info, link: link})
+		return nil
+	}
 	if err != nil || !info.Mode().IsRegular() {
 		return nil // the write reports what is wrong
 	}
@@ -115,7 +120,7 @@ func (u *undoLog) save(path string) error {
 	if err != nil {
 		return err
 	}
-	u.saved = append(u.saved, savedPath{path, info, data})
+	u.saved = append(u.saved, savedPath{path: path, info: info, data: data})
 	return nil
 }
 
@@ -141,6 +146,9 @@ func (s savedPath) putBack() error {
 	if s.info == nil {
 		return removeCreated(s.path)
 	}
+	if s.link != "" {
+		return s.putBackLink()
+	}
 	if now, err := os.ReadFile(s.path); err == nil && bytes.Equal(now, s.data) {
 		return nil
 	}
@@ -148,6 +156,20 @@ func (s savedPath) putBack() error {
 	stat := s.info.Sys().(*syscall.Stat_t)
 	owner := &safefile.Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
 	return safefile.WriteFor(s.path, s.data, s.info.Mode().Perm(), owner)
+}
+
+func (s savedPath) putBackLink() error {
+	if now, err := os.Readlink(s.path); err == nil && now == s.link {
+		return nil
+	}
+
+	if err := removeCreated(s.path); err != nil {
+		return err
+	}
+	if err := os.Symlink(s.link, s.path); err != nil {
+		return err
+	}
+	return safefile.SyncDir(filepath.Dir(s.path))
 }
 
 // removeCreated leaves a directory that is not empty, such as a data directory that the next restore clears.

@@ -99,3 +99,13 @@ func TestPowerCutInARestoreOfTheWrongSite(t *testing.T) {
 	c.must(remove.Run())
 	c.wantBerlin(key)
 }
+
+// TestFailedRestorePutsLinksBack has the settings in another directory. A write replaces the link to them.
+func TestFailedRestorePutsLinksBack(t *testing.T) {
+	c, key := newCardOfTwoSites(t)
+	c.must(os.MkdirAll(c.path("etc/kitchen"), 0o755))
+	c.must(os.Symlink(c.write("ssd/config.yaml", "max-txn-ops: 200\n"), c.config()))
+
+	c.failLate(machineJob+"--cluster paris", func() {})
+	c.wantBerlin(key)
+}
