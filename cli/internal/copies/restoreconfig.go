@@ -381,7 +381,7 @@ func (r *configRestore) writeToken() error {
 	file := r.doc.Value("token-file")
 	inFile, err := server.ReadTokenFile(file)
 	if inFile != r.token {
-		if err := r.written.beforeWrite(file, file+".before"); err != nil {
+		if err := r.written.beforeWrite(file+".before", file); err != nil {
 			return err
 		}
 	}

@@ -68,6 +68,7 @@ func (u *undoLog) useMarker(file, source string) error {
 }
 
 // beforeWrite must be called before files are created, replaced or removed. It ignores empty paths.
+// Name a copy before its original: undo goes backwards, and must not remove the copy until the original is back.
 func (u *undoLog) beforeWrite(files ...string) error {
 	known := len(u.saved)
 	for _, file := range files {

@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/point"
 	"limpet/internal/point/pointtest"
+	"limpet/trust"
 )
 
 // newCardOfTwoSites returns an empty card whose destination has paris, and then berlin. It also returns berlin's key.
@@ -108,4 +109,28 @@ func TestFailedRestorePutsLinksBack(t *testing.T) {
 
 	c.failLate(machineJob+"--cluster paris", func() {})
 	c.wantBerlin(key)
+}
+
+// TestFailedUndoKeepsTheOldToken has a disk that takes no more writes, but still deletes files.
+func TestFailedUndoKeepsTheOldToken(t *testing.T) {
+	c, _ := newCardOfTwoSites(t)
+	old := trust.GenerateToken() + "\n"
+	token := c.write("etc/kitchen/token", old)
+
+	hook, isFull := point.Hook, false
+	t.Cleanup(func() { point.Hook = hook })
+	point.Hook = func(path, operation string, isStep bool) error {
+		isFull = isFull || strings.HasPrefix(path, c.dataDir()+"/") && c.read("etc/kitchen/token.before") != ""
+		if isFull && operation == "write" {
+			return syscall.ENOSPC
+		}
+		return hook(path, operation, isStep)
+	}
+
+	peer := strings.Replace(c.peer, "http:", "https:", 1)
+	withToken := " --token " + trust.GenerateToken() + " --initial-advertise-peer-urls " + peer
+	c.wantError(machineJob+"--cluster paris"+withToken+" -- --listen-peer-urls "+peer, "has left files behind")
+	if c.read("etc/kitchen/token") != old && c.read("etc/kitchen/token.before") != old {
+		t.Errorf("the old token is neither in %s nor in its copy", token)
+	}
 }

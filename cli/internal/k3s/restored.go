@@ -175,7 +175,7 @@ func (d Datastore) filesOfSecretsKey() []string {
 	return []string{d.ServerFile(rotatedFiles["EncryptionHash"]), d.SecretsKeyFile()}
 }
 
-// FilesOfKeys returns the files that WriteKeys may create, replace or remove.
+// FilesOfKeys returns the files that WriteKeys may create, replace or remove. A copy comes before its original.
 func (d Datastore) FilesOfKeys(found Keys) (files []string) {
 	if found.Token != nil {
 		files = append(files, InstallTokenFile)
@@ -184,7 +184,7 @@ func (d Datastore) FilesOfKeys(found Keys) (files []string) {
 		return files
 	}
 	for _, file := range d.filesOfSecretsKey() {
-		files = append(files, file, file+beforeRestore)
+		files = append(files, file+beforeRestore, file)
 	}
 	return files
 }
