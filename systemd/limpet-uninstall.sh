@@ -195,6 +195,8 @@ erase_member() {
 		chown root:root "$data" # its user may be removed, and another one may get the same ID
 		chown -R root:root "$data/snapshots"
 		say "the snapshots stay, in $data/snapshots"
+	elif [ -L "$data" ] && [ -z "$(ls -A "$data/" 2>&1)" ]; then
+		chown root:root "$data" # the next installation gives it to its own user
 	fi
 }
 

@@ -58,6 +58,10 @@ func TestDataDirIsLink(t *testing.T) {
 	m.Start("move", "limpet config set --restart --data-dir /srv/limpet").MustFail("cannot be moved")
 	m.Must("test ! -e /home/ssd/limpet && mount --bind /opt/disk /home/ssd")
 
+	// The link outlives an uninstallation, and the next user may have another ID.
+	m.Must("systemctl restart limpet && limpet-uninstall.sh --force --delete-snapshots")
+	m.Must(installHere + " --user-id 801 && test -e /home/ssd/limpet/limpet.db && etcdctl put after 2")
+
 	m.Must(installHere + " --data-dir /srv/limpet")
 	m.waitValue("after", "2")
 

@@ -55,6 +55,9 @@ func Erase(path string) (left []string, err error) {
 	if err != nil || len(left) > 0 {
 		return left, err
 	}
+	if _, err := os.Readlink(path); err == nil {
+		return nil, nil // like a mount point, the link puts the next member on the same disk
+	}
 	err = point.Remove(path)
 	if errors.Is(err, syscall.EBUSY) || errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.ENOTEMPTY) {
 		return nil, nil // a mount point, or a folder in one that belongs to somebody else
