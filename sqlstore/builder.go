@@ -35,9 +35,9 @@ type Builder struct {
 	lastID    ID
 	finished  bool // Finish has succeeded, and Publish was not called yet
 
-	file *os.File                // for pacing; SQLite writes through its own descriptor
-	grew func(bytes int64) error // paces the file
-	size int64                   // the sum of the bytes that grew has got
+	file  *os.File // for pacing; SQLite writes through its own descriptor
+	paced interface{ Wrote(bytes int64) error }
+	size  int64 // the sum of the bytes that paced has got
 }
 
 // Build starts a database that will be at path, where no file may exist. It removes what an
@@ -72,7 +72,7 @@ func (b *Builder) open(checksums bool) error {
 	}
 
 	b.file = f
-	b.grew = fileutil.Paced(f).Wrote
+	b.paced = fileutil.Paced(f)
 	c.db.Buffer()
 	b.writeConn, err = createTables(c, checksums)
 	b.conn = c
@@ -106,7 +106,7 @@ func (b *Builder) pace(err error) error {
 	}
 	added := info.Size() - b.size
 	b.size = info.Size()
-	return b.grew(added)
+	return b.paced.Wrote(added)
 }
 
 func (b *Builder) insertStored(r *storedRow) error { return b.insertOne(&r.Row, r.time) }

@@ -9,6 +9,14 @@ import (
 	"limpet/internal/testbed/sim"
 )
 
+// pacedBytes counts what a Builder paces.
+type pacedBytes int64
+
+func (p *pacedBytes) Wrote(bytes int64) error {
+	*p += pacedBytes(bytes)
+	return nil
+}
+
 // A replay of compactions writes the same pages again and again. If these writes were paced, each would reach the disk.
 func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
 	const keys, compactions = 500, 10
@@ -19,11 +27,8 @@ func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
 	}
 	defer r.Discard()
 
-	var paced int64
-	r.b.grew = func(bytes int64) error {
-		paced += bytes
-		return nil
-	}
+	var paced pacedBytes
+	r.b.paced = &paced
 
 	rev := int64(Initial)
 	for version := range int64(compactions) {
@@ -46,7 +51,7 @@ func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if size := info.Size(); paced > size || paced < size/2 {
+	if size := pacedBytes(info.Size()); paced > size || paced < size/2 {
 		t.Errorf("%d bytes were paced for a file of %d, want about its size", paced, size)
 	}
 }
