@@ -93,6 +93,7 @@ func TestNextNodeGetsClientTLS(t *testing.T) {
 		"the node's address": "listen-client-urls: https://10.0.0.1:2379,https://localhost:2379,unix:///s" + mutual,
 		"k3s":                "k3s: true; listen-client-urls: https://127.0.0.1:2379" + mutual,
 		"k3s, and others":    "k3s: true; listen-client-urls: https://0.0.0.0:2379" + mutual,
+		"k3s, and open":      "k3s: true; listen-client-urls: https://127.0.0.1:2379,http://0.0.0.0:2381" + mutual,
 		"files":              "listen-client-urls: https://[::]:2379" + files,
 	} {
 		c, out := installed(t, strings.Split(lines, "; ")...)

@@ -95,6 +95,10 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 	ofK3s, _ := k3s.MemberSettings(new(server.DefaultConfig())) // the defaults are valid
 	hasPortOfK3s := hasK3s && stored["listen-client-urls"] == ofK3s["listen-client-urls"] && c.old.AutoTLS
 
+	// --k3s refuses a port that is open to other machines. So the next node gets only the port of k3s.
+	_, refusal := k3s.MemberSettings(&c.old)
+	omitsPorts := hasK3s && refusal != nil
+
 	for _, f := range settings.Carried(c.old) {
 		value := cmp.Or(stored[f.Name], f.Text()) // the file may have an older name of the flag
 		if f.Is(settings.ListenURLs) {
@@ -103,7 +107,8 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 
 		isOn, isSwitch := f.Value.(*bool)
 		switch {
-		case hasPortOfK3s && ofK3s[f.Name] == value: // --k3s sets it
+		case omitsPorts && f.Is(settings.ListenURLs):
+		case (hasPortOfK3s || omitsPorts) && ofK3s[f.Name] == value: // --k3s sets it
 		case isSwitch && *isOn:
 			flags = append(flags, "--"+f.Name)
 		case isSwitch:
