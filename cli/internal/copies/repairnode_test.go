@@ -140,6 +140,13 @@ func TestSalvageInAScript(t *testing.T) {
 	}
 }
 
+// The service fails again and again, so the script has not stopped it.
+func TestSalvageInAScriptWithoutInput(t *testing.T) {
+	c := newDamagedCard(t)
+	wantTexts(t, c.mustRun("check --salvage"), "start the member as before")
+	c.wantServiceLog()
+}
+
 func TestRefusedSalvageStartsTheServiceAgain(t *testing.T) {
 	c := newCard(t)
 	c.configure("berlin")

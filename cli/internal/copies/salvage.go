@@ -18,7 +18,9 @@ import (
 	"limpet/server"
 )
 
-// salvage chooses the job. A script that has stopped the service cannot answer a question, so it also starts it.
+var errCannotAsk = errors.New("a script gives no answer")
+
+// salvage chooses the job. A script that has stopped the service, or gives no answer, keeps the control of the service.
 func salvage(c *cli.Context, cfg server.Config) error {
 	keys, err := readRecoveryKeys(c)
 	if err != nil {
@@ -27,7 +29,12 @@ func salvage(c *cli.Context, cfg server.Config) error {
 
 	node := findNodeToRepair(c)
 	if node != nil && (printer.IsTerminal(os.Stdin) || node.Service.IsRunning(c.Context)) {
-		return node.Run(c, func() error { return salvageNode(c, node, keys) })
+		outer := c.Context // Run replaces it
+		err := node.Run(c, func() error { return salvageNode(c, node, keys) })
+		if !errors.Is(err, errCannotAsk) {
+			return err
+		}
+		c.Context = outer
 	}
 	salvaged, err := salvageMember(c, cfg, keys)
 	if err != nil {
@@ -43,7 +50,11 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	}
 	const question = "This stops limpet, and rebuilds the member from its intact data. Its old files are kept.\n" +
 		restartsText + "Type yes to continue: "
-	if !program.Agrees(c, question) {
+	agrees, hasNoInput := program.Ask(c, question)
+	if hasNoInput && !printer.IsTerminal(os.Stdin) {
+		return errCannotAsk
+	}
+	if !agrees {
 		return errors.New("nothing was changed")
 	}
 

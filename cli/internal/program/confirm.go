@@ -32,6 +32,12 @@ func Confirm(c *cli.Context, warning string) error {
 // Agrees prints a question to the standard error, and reports whether the next line of the standard input is yes.
 // A hang-up and the end of c.Context count as no.
 func Agrees(c *cli.Context, question string) bool {
+	agrees, _ := Ask(c, question)
+	return agrees
+}
+
+// Ask is Agrees for a caller that must know whether the standard input was empty.
+func Ask(c *cli.Context, question string) (agrees, hasNoInput bool) {
 	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGHUP)
 	defer stop()
 	_, _ = fmt.Fprint(c.App.ErrWriter, question)
@@ -43,8 +49,8 @@ func Agrees(c *cli.Context, question string) bool {
 	}()
 	select {
 	case line := <-answer:
-		return strings.TrimSpace(line) == "yes"
+		return strings.TrimSpace(line) == "yes", line == ""
 	case <-ctx.Done():
-		return false
+		return false, false
 	}
 }
