@@ -116,10 +116,14 @@ func (p *proposer) maxCallsLocked() int {
 func (p *proposer) noteApplied(commands int, isOwn bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if isOwn || len(p.given) > 0 {
-		p.cost = p.measureCost()
-		p.answered.expect(commands, p.cost.gatherTime())
+	if !isOwn && len(p.given) == 0 {
+		return
 	}
+
+	if time.Since(p.costAt) >= checkInterval { // for each entry, it would slow a fast disk down
+		p.cost, p.costAt = p.measureCost(), time.Now()
+	}
+	p.answered.expect(commands, p.cost.gatherTime())
 }
 
 // answeredClients counts the clients that write again right after their answer. If the next entry left without them,

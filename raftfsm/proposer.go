@@ -146,7 +146,8 @@ type proposer struct {
 	writing  bool             // the log has not written that group, and it has not failed
 
 	sentAt   time.Time // when the newest group or forwarded entry went
-	cost     writeCost // as of the newest entry that was applied
+	cost     writeCost // as of costAt
+	costAt   time.Time
 	answered answeredClients
 
 	unwrittenSince time.Time // when raft got the first entry since the last write of the log; zero if it got none
