@@ -263,9 +263,9 @@ func TestOverdueCallGetsSuccessors(t *testing.T) {
 	onWindow(t, fastDiskMark, func(t *testing.T, w *manualWindow) {
 		calls := []*manualCall{w.send(5)}
 		for _, pause := range []time.Duration{1, 2, 4} {
-			time.Sleep(pause*w.k.Peer("b").answerTime() - 1)
+			time.Sleep(pause*w.k.Peer("b").answerTime() - time.Nanosecond)
 			w.expectNothing()
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			calls = append(calls, w.expect(5, 5))
 		}
 
