@@ -98,6 +98,7 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 	// --k3s refuses a port that is open to other machines. So the next node gets only the port of k3s.
 	_, refusal := k3s.MemberSettings(&c.old)
 	omitsPorts := hasK3s && refusal != nil
+	getsPortOfK3s := hasPortOfK3s || omitsPorts
 
 	for _, f := range settings.Carried(c.old) {
 		value := cmp.Or(stored[f.Name], f.Text()) // the file may have an older name of the flag
@@ -108,7 +109,7 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 		isOn, isSwitch := f.Value.(*bool)
 		switch {
 		case omitsPorts && f.Is(settings.ListenURLs):
-		case (hasPortOfK3s || omitsPorts) && ofK3s[f.Name] == value: // --k3s sets it
+		case getsPortOfK3s && ofK3s[f.Name] == value: // --k3s sets it
 		case isSwitch && *isOn:
 			flags = append(flags, "--"+f.Name)
 		case isSwitch:

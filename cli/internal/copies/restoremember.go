@@ -70,7 +70,8 @@ type backupMembers struct {
 // readMember chooses the member to restore, and sets r.old. Unreadable settings are only a warning, unless isNeeded.
 func (r *backupRestore) readMember(isNeeded bool) (members backupMembers, _ error) {
 	all, problems, err := r.line.Settings(r.c.Context)
-	if err != nil && (isNeeded || r.c.IsSet("member")) {
+	needsSettings := isNeeded || r.c.IsSet("member")
+	if err != nil && needsSettings {
 		return members, err
 	}
 	if err != nil && !errors.Is(err, archive.ErrNoKey) { // the data may have another key

@@ -207,7 +207,8 @@ func (r *Report) mostVotersIn(placeOf func(MemberReport) string) (place string, 
 // peerHost returns the host at which the member is reached.
 func peerHost(m MemberReport) string {
 	u, err := url.Parse(cmp.Or(m.PeerURLs...))
-	if err != nil || m.CallsIn && !m.IsWitness() {
+	isBehindNAT := m.CallsIn && !m.IsWitness()
+	if err != nil || isBehindNAT {
 		return "" // behind NAT, different machines may advertise the same address
 	}
 	return u.Hostname()
