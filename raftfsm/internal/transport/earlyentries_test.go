@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -110,16 +111,24 @@ func TestEarlyEntriesAreSentOnce(t *testing.T) {
 		sendEarlyToB(k, 3, 7, 7)
 		sendEarlyToB(k, 3, 8, 9)
 		asked := raftAppend(k, 3, 5, 9)
+		synctest.Wait()
+		if len(asked) > 0 {
+			t.Fatal("raft got an answer before the member had stored an entry")
+		}
 		l.answer(nil)
 		l.expectCall(t, 7, 9) // the entries that came in the meantime are sent together
-		select {
-		case <-asked:
-			t.Fatal("raft got an answer before the member had stored the entries")
-		default:
+		if !<-asked {
+			t.Error("raft got a refusal for entries that the member has stored")
+		}
+
+		asked = raftAppend(k, 3, 7, 9) // the rest of its request
+		synctest.Wait()
+		if len(asked) > 0 {
+			t.Fatal("raft got an answer before the member had stored the rest")
 		}
 		l.answer(nil)
 		if !<-asked {
-			t.Error("raft got a refusal for entries that the member has stored")
+			t.Error("raft got a refusal for the rest")
 		}
 		if got := k.Peer("b").Progress(0).Match; got != 9 {
 			t.Errorf("match is %d, want 9", got)

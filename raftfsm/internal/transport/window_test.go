@@ -133,6 +133,7 @@ func (w *manualWindow) expectNothing() {
 // send sends an entry early, which must go at once.
 func (w *manualWindow) send(index uint64) *manualCall {
 	w.t.Helper()
+	synctest.Wait() // a sender that is still at a single call would take the entry along
 	sendEarlyToB(w.k, 3, index, index)
 	return w.expect(index-1, index)
 }
