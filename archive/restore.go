@@ -74,6 +74,9 @@ func (l *Line) replay(ctx context.Context, p *plan, path string) (m Moment, err 
 	m = Moment{Cluster: l.Cluster(), Revision: p.rev, RecordsRevision: p.recordsRev()}
 	whole := len(p.base) + p.through
 	objects := slices.Concat(p.base, p.segments[1:p.through+1+min(p.more, 1)])
+	if 4*totalBytes(objects[len(p.base):]) > totalBytes(p.base) {
+		r.ExpectRewrites()
+	}
 	err = l.readOverlapped(ctx, objects, func(i int, updates []sqlstore.Update) error {
 		if i == whole {
 			updates = updates[:min(p.more, len(updates))]

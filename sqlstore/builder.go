@@ -37,7 +37,9 @@ type Builder struct {
 
 	file  *os.File // for pacing; SQLite writes through its own descriptor
 	paced interface{ Wrote(bytes int64) error }
-	size  int64 // the sum of the bytes that paced has got
+	size  int64 // of the file, when it was last paced
+
+	unpacedBytes int64 // pacing begins when the file is larger
 }
 
 // Build starts a database that will be at path, where no file may exist. It removes what an
@@ -101,7 +103,7 @@ func (b *Builder) pace(err error) error {
 	}
 
 	info, err := b.file.Stat()
-	if err != nil {
+	if err != nil || info.Size() <= b.unpacedBytes {
 		return err
 	}
 	added := info.Size() - b.size
@@ -180,8 +182,12 @@ func (b *Builder) commitAt(at position) error {
 		return err
 	}
 
-	// A second pass sends the pages that were written again. The sync of the commit would queue them all at once.
-	if err := fileutil.Paced(b.file).Wrote(b.size); err != nil {
+	// One pass sends the pages that are only in the page cache. The sync of the commit would queue them all at once.
+	info, err := b.file.Stat()
+	if err != nil {
+		return err
+	}
+	if err := fileutil.Paced(b.file).Wrote(info.Size()); err != nil {
 		return err
 	}
 	if err := b.conn.exec("COMMIT"); err != nil {

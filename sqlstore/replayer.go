@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"limpet/internal/memory"
 )
 
 // Replayer writes a new database from updates. It repeats their compactions, so that the file does not
@@ -23,6 +25,16 @@ func Replay(path string) (*Replayer, error) {
 		return nil, err
 	}
 	return &Replayer{b: b, floor: -1, index: newKeyIndex()}, nil
+}
+
+// A file may stay in the page cache up to this size, and up to this part of the memory. Beyond that, the kernel would
+// soon queue all of it at once.
+const maxUnpacedBytes, unpacedMemoryPart = 32 << 20, 32
+
+// ExpectRewrites announces that later updates will replace many of the first rows. A small file is then sent to the disk
+// only by Finish, so that its pages are not sent twice.
+func (r *Replayer) ExpectRewrites() {
+	r.b.unpacedBytes = min(maxUnpacedBytes, memory.Limit()/unpacedMemoryPart)
 }
 
 // Apply writes an update. Rows must come in the order of their IDs.

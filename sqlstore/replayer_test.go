@@ -19,6 +19,26 @@ func (p *pacedBytes) Wrote(bytes int64) error {
 
 // A replay of compactions writes the same pages again and again. If these writes were paced, each would reach the disk.
 func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
+	paced, size := replayCompactions(t, func(*Replayer) {})
+	if paced > size || paced < size/2 {
+		t.Errorf("%d bytes were paced for a file of %d, want about its size", paced, size)
+	}
+}
+
+func TestReplayThatExpectsRewritesPacesOnlyALargeFile(t *testing.T) {
+	if paced, size := replayCompactions(t, (*Replayer).ExpectRewrites); paced != 0 {
+		t.Errorf("%d bytes were paced for a file of %d, want none before Finish", paced, size)
+	}
+
+	paced, size := replayCompactions(t, func(r *Replayer) { r.b.unpacedBytes = 1 << 20 })
+	if paced > size || paced < size/2 {
+		t.Errorf("%d bytes were paced for a file of %d that passed the bound, want about its size", paced, size)
+	}
+}
+
+// replayCompactions returns how many bytes a replay has paced before Finish, and the size of its file.
+func replayCompactions(t *testing.T, prepare func(*Replayer)) (paced, size pacedBytes) {
+	t.Helper()
 	const keys, compactions = 500, 10
 	path := filepath.Join(sim.TempDir(t), "limpet.db")
 	r, err := Replay(path)
@@ -27,8 +47,8 @@ func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
 	}
 	defer r.Discard()
 
-	var paced pacedBytes
 	r.b.paced = &paced
+	prepare(r)
 
 	rev := int64(Initial)
 	for version := range int64(compactions) {
@@ -51,7 +71,5 @@ func TestReplayPacesOnlyTheGrowthOfItsFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if size := pacedBytes(info.Size()); paced > size || paced < size/2 {
-		t.Errorf("%d bytes were paced for a file of %d, want about its size", paced, size)
-	}
+	return paced, pacedBytes(info.Size())
 }
