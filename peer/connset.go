@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"limpet/internal/socket"
 )
 
 // connSet has the open connections of a port, in both directions, and counts their traffic.
@@ -28,7 +30,7 @@ type connSet struct {
 // newConn adds raw to the open connections. to and purpose are those of a call by this member; to is 0 if
 // another one calls. If the port is closed, newConn closes raw and returns nil.
 func (s *connSet) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
-	c := &conn{Conn: raw, raw: raw, set: s, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
+	c := &conn{Conn: socket.Wrap(raw), raw: raw, set: s, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed.Load() {

@@ -75,7 +75,6 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 // readGreeting does the TLS handshake and reads the greeting. If this fails, it counts the reason. If only one
 // side uses TLS, it sends a TLS alert, which callers with and without TLS understand.
 func (g *greeter) readGreeting(ctx context.Context, c *conn) (Hello, error) {
-	raw := c.Conn
 	var h Hello
 	err, otherwise := g.serveTLS(ctx, c), badHandshake
 	if err == nil {
@@ -87,7 +86,7 @@ func (g *greeter) readGreeting(ctx context.Context, c *conn) (Hello, error) {
 	}
 	g.foreign[reasonOf(err, otherwise)].Add(1)
 	if errors.Is(err, errToken) || errors.Is(err, errPlain) {
-		sendAlert(raw)
+		sendAlert(c.raw)
 	}
 	return h, g.asTrustError(err)
 }

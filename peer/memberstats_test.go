@@ -87,7 +87,7 @@ func TestReceiveFailures(t *testing.T) {
 			t.Fatal(err)
 		}
 		if hard { // the other side answers data with a reset
-			if err := c.(*raftConn).Conn.(*conn).Conn.(*net.TCPConn).SetLinger(0); err != nil {
+			if err := c.(*raftConn).Conn.(*conn).raw.(*net.TCPConn).SetLinger(0); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -207,9 +207,8 @@ func (p *Port) serveConn(raw net.Conn) {
 // greetAndDispatch exchanges greetings with a caller, and passes the connection to the part that serves its
 // purpose.
 func (p *Port) greetAndDispatch(c *conn) {
-	raw := c.Conn
 	err := p.greeter.answerGreeting(p.ctx, c)
-	p.open.removeUngreeted(raw)
+	p.open.removeUngreeted(c.raw)
 	if err != nil {
 		if errors.Is(err, errWitness) {
 			p.cfg.ServeWitness(WitnessConn{c})

@@ -14,6 +14,7 @@ import (
 
 	"limpet/internal/memory"
 	"limpet/internal/platform"
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 
 	"golang.org/x/sys/unix"
@@ -225,17 +226,17 @@ func endTLS(c net.Conn, l *Listener, cfg *tls.Config) (net.Conn, *tls.Connection
 	if !l.tls {
 		return c, nil, nil
 	}
+	var first []byte
 	if l.plain {
-		first := make([]byte, 1)
+		first = make([]byte, 1)
 		if _, err := io.ReadFull(c, first); err != nil {
 			return nil, nil, err
 		}
-		c = &prefixConn{Conn: c, prefix: first}
 		if first[0] != tlsHandshake {
-			return c, nil, nil
+			return &prefixConn{Conn: c, prefix: first}, nil, nil
 		}
 	}
-	t := tls.Server(c, cfg)
+	t := tls.Server(&prefixConn{Conn: socket.Wrap(c), prefix: first}, cfg)
 	if err := t.Handshake(); err != nil {
 		return nil, nil, err
 	}
