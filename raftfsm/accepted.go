@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"slices"
 	"time"
+	"unsafe"
 
 	"github.com/hashicorp/raft"
 )
@@ -15,6 +16,7 @@ type acceptedEntry struct {
 	term      uint64           // the only term in which it may get into the log
 	heldUntil time.Time        // it may wait so long for other writes
 	future    raft.ApplyFuture // set when raft has it
+	isWritten bool             // so it has left raft's queue
 	done      chan error       // of capacity 1; gets the first result
 }
 
@@ -58,7 +60,14 @@ func (p *proposer) refuseAcceptedLocked(to route) {
 // takeAcceptedLocked returns as many waiting entries as raft's queue has room for. The caller must start
 // awaitAccepted for each.
 func (p *proposer) takeAcceptedLocked() []*acceptedEntry {
-	n := min(len(p.accepted), maxAcceptedEntries-len(p.given))
+	room := maxAcceptedEntries
+	for _, a := range p.given {
+		if !a.isWritten {
+			room--
+		}
+	}
+
+	n := min(len(p.accepted), room)
 	taken := slices.Clone(p.accepted[:n])
 	p.accepted = slices.Delete(p.accepted, 0, n)
 	p.given = append(p.given, taken...)
@@ -66,7 +75,17 @@ func (p *proposer) takeAcceptedLocked() []*acceptedEntry {
 	return taken
 }
 
-// awaitAccepted answers a when raft has applied or refused it, and gives its place to the next entry.
+// noteWrittenLocked frees the place in raft's queue that an accepted entry had. raft keeps the slice of its data.
+func (p *proposer) noteWrittenLocked(written *raft.Log) {
+	for _, a := range p.given {
+		if !a.isWritten && unsafe.SliceData(a.data) == unsafe.SliceData(written.Data) {
+			a.isWritten = true
+			return
+		}
+	}
+}
+
+// awaitAccepted answers a when raft has applied or refused it.
 func (p *proposer) awaitAccepted(group uint64, a *acceptedEntry) {
 	defer p.wg.Done()
 	err := fromRaftError(awaitFuture(p.ctx, a.future))

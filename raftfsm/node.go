@@ -258,11 +258,11 @@ func (n *Node) screen(rpc *raft.RPC, isOwn bool) bool {
 
 // afterStoring runs on raft's main goroutine after each write of the log. It proposes the next
 // entry, counts slow writes, and requests a trim if the log has grown.
-func (n *Node) afterStoring(_ []*raft.Log, took time.Duration, bytes int) {
+func (n *Node) afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
 	if n.cfg.Observe.Sync != nil {
 		n.cfg.Observe.Sync(took, bytes)
 	}
-	n.proposer.logWritten()
+	n.proposer.logWritten(logs...)
 	n.transport.NoteSync(took)
 	if n.pace.NoteWrite(took) {
 		wait.Signal(n.elector.diskIsSlow)

@@ -141,7 +141,7 @@ type proposer struct {
 	mustSearch  bool // takeAbandonedLocked may find something
 
 	accepted []*acceptedEntry // entries of other members that raft does not have yet
-	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries
+	given    []*acceptedEntry // those that raft is working on; at most maxAcceptedEntries are not written
 	group    uint64           // number of the newest group that raft has got
 	writing  bool             // the log has not written that group, and it has not failed
 
@@ -247,8 +247,11 @@ func (p *proposer) send() {
 }
 
 // logWritten is called after each write of the log.
-func (p *proposer) logWritten() {
+func (p *proposer) logWritten(logs ...*raft.Log) {
 	p.mu.Lock()
+	for _, written := range logs {
+		p.noteWrittenLocked(written)
+	}
 	p.writing = false
 	p.unwrittenSince = time.Time{}
 	p.sendAndUnlock()
