@@ -129,6 +129,52 @@ func TestSmallEntryWaitsForTheCallOfALargerOne(t *testing.T) {
 	})
 }
 
+func TestOverlappingEntriesAreSpacedOnlyIfManyAreOnTheirWay(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newRecordingProposer(t, route{leader: 2, term: 1})
+		p.cost = writeCost{least: 80 * time.Millisecond, overlaps: true}
+		singles := slices.Repeat([]int{1}, maxOverlapping/2)
+		p.put(len(singles) + 3)
+		p.wantSent(singles...)
+
+		time.Sleep(p.cost.spacing(len(singles)))
+		p.wantSent(append(singles, 3)...)
+	})
+}
+
+// raft's main goroutine adds entries to raft's queue, so a full queue would block it for good.
+func TestAcceptedEntryTakesAPlaceUntilItIsWritten(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newProposer(1, 0, time.Hour)
+		defer p.close()
+		p.term = func() uint64 { return 1 }
+		p.route = func() route { return route{toOwnLog: true} }
+		var inRaft []*raft.Log
+		p.apply = func(data []byte) raft.ApplyFuture {
+			inRaft = append(inRaft, &raft.Log{Data: data})
+			return new(hangingFuture)
+		}
+		for range 3 * maxAcceptedEntries {
+			p.accept(&acceptedEntry{data: []byte("equal"), term: 1, done: make(chan error, 1)})
+		}
+
+		for _, step := range []struct {
+			what    string
+			written func() []*raft.Log
+			want    int
+		}{
+			{"the first entry", func() []*raft.Log { return inRaft[:1] }, 1 + maxAcceptedEntries},
+			{"another entry", func() []*raft.Log { return []*raft.Log{{Data: []byte("equal")}, {}} }, 1 + maxAcceptedEntries},
+			{"a part of a group", func() []*raft.Log { return inRaft[1:4] }, 4 + maxAcceptedEntries},
+		} {
+			p.logWritten(step.written()...)
+			if len(inRaft) != step.want {
+				t.Errorf("after the write of %s, raft has got %d entries, want %d", step.what, len(inRaft), step.want)
+			}
+		}
+	})
+}
+
 // The caller's memory for the request is given back when it returns, so the request must not stay either.
 func TestUnsentProposalEndsWithItsCaller(t *testing.T) {
 	testtime.Simulate(t, func(t *testing.T) {

@@ -11,8 +11,8 @@ const (
 	// maxForwarded is how many entries may be on their way to the leader: enough to use the time of
 	// a round trip, and few enough that each entry carries many commands.
 	maxForwarded = 4
-	// maxOverlapping is how many entries go in the time of one write, if they need not wait for each other.
-	maxOverlapping = 16
+	// maxOverlapping is how many entries may be on their way if they need not wait for each other.
+	maxOverlapping = 32
 	// maxGatherTime bounds the wait for clients that were just answered.
 	maxGatherTime = 20 * time.Millisecond
 	// A wait for clients pays from this score on. The score can be one more, so that one late client does not end it.
@@ -47,12 +47,23 @@ func (n *Node) writeCost() (c writeCost) {
 }
 
 // gatherTime returns how long the clients of such a write may take to come back. Entries that overlap wait for no
-// client: TCP may spread a burst over a good part of a round trip.
+// client.
 func (c writeCost) gatherTime() time.Duration {
 	if c.overlaps {
 		return 0
 	}
 	return min(c.least/5, maxGatherTime)
+}
+
+// spacing returns the least time between entries that overlap. The first half go at once: clients that share an entry
+// would return together, and TCP may spread such a burst over a good part of a round trip. The others share the time of
+// a write, so that there is always room for the next one.
+func (c writeCost) spacing(underWay int) time.Duration {
+	const half = maxOverlapping / 2
+	if underWay < half {
+		return 0
+	}
+	return c.least / half
 }
 
 // leaderDelayLocked returns how much longer the next group of a leader waits at most. An event may end that earlier.
@@ -65,7 +76,7 @@ func (p *proposer) leaderDelayLocked(unapplied int) time.Duration {
 	switch {
 	case unapplied == 0:
 	case p.cost.overlaps:
-		spacing = p.cost.least / maxOverlapping
+		spacing = p.cost.spacing(len(p.pending) + len(p.given))
 	case p.answered.comeBack():
 		spacing = p.cost.least + checkInterval
 	case unapplied > p.waitingBytesLocked(): // too small to be worth a sync of its own yet
@@ -97,7 +108,7 @@ func (p *proposer) followerDelayLocked() time.Duration {
 		return checkInterval
 	case size == 0, len(p.retries) > 0:
 	case p.cost.overlaps:
-		spacing = p.cost.least / maxOverlapping
+		spacing = p.cost.spacing(p.calls.forwarded)
 	case len(p.queue) < largest:
 		return checkInterval
 	}
