@@ -16,7 +16,7 @@ const (
 
 // RelaxTimers lets the kernel end the sleeps of this process a little later. While the log is synced, Go's
 // monitor thread wakes every 20 µs plus the slack, which is a fifth of the CPU time of one client's puts. No
-// request waits for a timer.
+// request waits for a timer, unless it waits for a slow disk or a long link anyway.
 //
 // A slack that an operator has set stays (TimerSlackNSec= of systemd). So does that of a single core, where no
 // goroutine runs during a sync until the monitor has noticed it.
