@@ -30,7 +30,10 @@ type connSet struct {
 // newConn adds raw to the open connections. to and purpose are those of a call by this member; to is 0 if
 // another one calls. If the port is closed, newConn closes raw and returns nil.
 func (s *connSet) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
-	c := &conn{Conn: socket.Wrap(raw), raw: raw, set: s, callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft}
+	c := &conn{
+		Conn: socket.Wrap(raw), raw: raw, set: s,
+		callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft,
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed.Load() {

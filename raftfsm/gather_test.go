@@ -158,20 +158,16 @@ func TestAcceptedEntryTakesAPlaceUntilItIsWritten(t *testing.T) {
 			p.accept(&acceptedEntry{data: []byte("equal"), term: 1, done: make(chan error, 1)})
 		}
 
-		for _, step := range []struct {
-			what    string
-			written func() []*raft.Log
-			want    int
-		}{
-			{"the first entry", func() []*raft.Log { return inRaft[:1] }, 1 + maxAcceptedEntries},
-			{"another entry", func() []*raft.Log { return []*raft.Log{{Data: []byte("equal")}, {}} }, 1 + maxAcceptedEntries},
-			{"a part of a group", func() []*raft.Log { return inRaft[1:4] }, 4 + maxAcceptedEntries},
-		} {
-			p.logWritten(step.written()...)
-			if len(inRaft) != step.want {
-				t.Errorf("after the write of %s, raft has got %d entries, want %d", step.what, len(inRaft), step.want)
+		wantAfter := func(what string, written []*raft.Log, want int) {
+			t.Helper()
+			p.logWritten(written...)
+			if len(inRaft) != want {
+				t.Errorf("after the write of %s, raft has got %d entries, want %d", what, len(inRaft), want)
 			}
 		}
+		wantAfter("the first entry", inRaft[:1], 1+maxAcceptedEntries)
+		wantAfter("other entries", []*raft.Log{{Data: []byte("equal")}, {}}, 1+maxAcceptedEntries)
+		wantAfter("a part of a group", inRaft[1:4], 4+maxAcceptedEntries)
 	})
 }
 

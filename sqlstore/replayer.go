@@ -31,8 +31,8 @@ func Replay(path string) (*Replayer, error) {
 // soon queue all of it at once.
 const maxUnpacedBytes, unpacedMemoryPart = 32 << 20, 32
 
-// ExpectRewrites announces that later updates will replace many of the first rows. A small file is then sent to the disk
-// only by Finish, so that its pages are not sent twice.
+// ExpectRewrites announces that later updates will replace many of the first rows. A small file is then sent to the
+// disk only by Finish, so that its pages are not sent twice.
 func (r *Replayer) ExpectRewrites() {
 	r.b.unpacedBytes = min(maxUnpacedBytes, memory.Limit()/unpacedMemoryPart)
 }

@@ -1,7 +1,7 @@
 // Package socket answers: how is a connection read and written with little CPU time?
 //
-// The system calls of a socket never block, so they need not be announced to Go's scheduler. An announced call wakes the
-// runtime's monitor thread, which costs an idle process more than the call.
+// The system calls of a socket never block, so they need not be announced to Go's scheduler. An announced call wakes
+// the runtime's monitor thread, which costs an idle process more than the call.
 package socket
 
 import (

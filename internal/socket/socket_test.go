@@ -54,6 +54,7 @@ func TestWriteOfMoreThanTheKernelTakes(t *testing.T) {
 }
 
 func TestErrorsAreThoseOfPackageNet(t *testing.T) {
+	calls := map[string]func(*Conn, []byte) (int, error){"read": (*Conn).Read, "write": (*Conn).Write}
 	for _, c := range []struct {
 		name  string
 		cause func(near *Conn, far *net.TCPConn) error
@@ -65,7 +66,7 @@ func TestErrorsAreThoseOfPackageNet(t *testing.T) {
 		{"reset", func(_ *Conn, far *net.TCPConn) error { return errors.Join(far.SetLinger(0), far.Close()) },
 			syscall.ECONNRESET},
 	} {
-		for op, call := range map[string]func(*Conn, []byte) (int, error){"read": (*Conn).Read, "write": (*Conn).Write} {
+		for op, call := range calls {
 			near, far := connect(t)
 			if err := c.cause(near, far); err != nil {
 				t.Fatal(err)
