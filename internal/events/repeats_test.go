@@ -5,12 +5,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"limpet/testtime"
 )
 
 func TestLimitRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		var out strings.Builder
 		log := LimitRepeats(slog.New(slog.NewTextHandler(&out, nil)))
 		for range 24 * 60 {

@@ -5,7 +5,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"limpet/cluster"
@@ -14,6 +13,7 @@ import (
 	"limpet/internal/othertoken"
 	"limpet/internal/testbed/golden"
 	"limpet/safefile"
+	"limpet/testtime"
 )
 
 // installed returns an installation with these settings, a line each, and with the token SECRET. Lines with = are
@@ -137,7 +137,7 @@ func TestWarnIfApart(t *testing.T) {
 		"name: a": false, "bootstrap-expect: 1": false, "join: a; FIRST=true": false, "join: a; STARTED=": false,
 	} {
 		c, out := installed(t, strings.Split(lines, "; ")...)
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			r, began := &cluster.Report{Members: make([]cluster.MemberReport, 1)}, time.Now()
 			c.warnIfApart(t.Context(), func() *cluster.Report {
 				if time.Since(began) > 5*time.Second { // it has seen the others

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -242,7 +241,7 @@ func TestKubernetesRules(t *testing.T) {
 
 // TestNamespaceIsActiveBeforeItsWorkloads checks that kube-apiserver gets time to see that a deletion has stopped.
 func TestNamespaceIsActiveBeforeItsWorkloads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		then, now := states(
 			keys{"namespaces/shop": kube("Namespace", ""), "deployments/shop/web": kube("Deployment", "")},
 			keys{"namespaces/shop": kube("Namespace", deleting)})

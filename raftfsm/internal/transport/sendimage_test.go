@@ -7,10 +7,11 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/testtime"
 )
 
 // olderMember answers as earlier releases do, and takes an hour for an image.
@@ -44,7 +45,7 @@ func (d discardedImages) OpenImage(context.Context, bool) (int64, io.ReadCloser,
 // The log must stay for a transfer of any duration, and while the member makes progress afterwards. Otherwise it needs
 // the next image at once.
 func TestLongImageToAnOlderRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
 		member := &olderMember{incomingTransport: newIncomingTransport()}
 		k := newTestTransport(member)
 		defer k.Stop()
@@ -119,7 +120,7 @@ func TestPauseOfImages(t *testing.T) {
 		"the member was rebooted":   {bytes: large, failures: 20, readsAll: true, reboots: true, resumes: true},
 		"each image kills a member": {bytes: large, failures: 20},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		testtime.Simulate(t, func(t *testing.T) {
 			member := &troubledMember{incomingTransport: newIncomingTransport(), readsAll: c.readsAll}
 			k := newTestTransport(member)
 			defer k.Stop()
