@@ -70,7 +70,7 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a board beside a witness applies alone", File: "raftfsm/node.go",
-		Old: "afterStoring(_ []*raft.Log, took time.Duration, bytes int) {\n",
+		Old: "afterStoring(logs []*raft.Log, took time.Duration, bytes int) {\n",
 		New: `afterStoring(logs []*raft.Log, took time.Duration, bytes int) {
 			isNext := logs[0].Index == n.cfg.Store.Applied()+1
 			if isNext && n.role.leadsIn(logs[0].Term) && len(n.role.otherVoters()) == 0 {
