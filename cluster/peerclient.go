@@ -4,12 +4,15 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -115,7 +118,16 @@ func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) 
 
 	msg := make([]byte, 8, 8+len(entry))
 	binary.BigEndian.PutUint64(msg, term)
-	return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(append(msg, entry...)), new(emptypb.Empty))
+	msg = append(msg, entry...)
+
+	errText, err := l.peers.port.CallDirect(ctx, leader, msg)
+	switch {
+	case errors.Is(err, peer.ErrNotSent):
+		return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(msg), new(emptypb.Empty))
+	case len(errText) > 0:
+		return fromWire(status.Error(codes.Aborted, string(errText)))
+	}
+	return err
 }
 
 // ReadIndex implements raftfsm.Peers.

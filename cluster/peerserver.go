@@ -34,6 +34,21 @@ func (s *peerServer) servePropose(ctx context.Context, r *wrapperspb.BytesValue)
 	return new(emptypb.Empty), toWire(err)
 }
 
+// ServeDirect implements peer.Config.ServeDirect for Propose. The answer is the text of the error, or empty.
+func (l *Local) ServeDirect(ctx context.Context, request []byte) []byte {
+	if _, err := l.server.servePropose(ctx, wrapperspb.Bytes(request)); err != nil {
+		return []byte(errorText(err))
+	}
+	return nil
+}
+
+// ReceivePush implements peer.Config.OnPush.
+func (l *Local) ReceivePush(member uint64, message []byte) {
+	if n := l.self.node.Load(); n != nil {
+		n.ReceivePush(member, message)
+	}
+}
+
 func (s *peerServer) serveReadIndex(ctx context.Context, _ *emptypb.Empty) (*wrapperspb.UInt64Value, error) {
 	n := s.self.node.Load()
 	if n == nil {

@@ -145,6 +145,7 @@ func (p *Port) Connect(ctx context.Context, id uint64) bool {
 func (p *Port) Forget(id uint64) {
 	p.mu.Lock()
 	delete(p.routes, id)
+	delete(p.pushTargets, id)
 	if s := p.spares[id]; s != nil {
 		s.cancel()
 	}

@@ -6,6 +6,8 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
@@ -13,7 +15,7 @@ import (
 
 // clientPool keeps one gRPC client for each member that is called.
 type clientPool struct {
-	dial func(context.Context, Purpose, uint64) (net.Conn, error)
+	dial func(context.Context, Purpose, uint64) (*conn, error)
 
 	mu       sync.Mutex // guards the fields below
 	byMember map[uint64]*memberConn
@@ -25,6 +27,31 @@ type memberConn struct {
 	conn       *grpc.ClientConn
 	calls      int  // calls that have not ended; guarded by clientPool.mu
 	noNewCalls bool // close conn when calls is 0; guarded by clientPool.mu
+
+	newest         atomic.Pointer[conn]       // the last connection that gRPC has got
+	direct         atomic.Pointer[directConn] // nil if there is none
+	directDialedAt time.Time                  // guarded by Port.mu
+}
+
+func (k *memberConn) close() {
+	_ = k.conn.Close() // fails if it was closed before
+	k.closeDirect()
+}
+
+func (k *memberConn) closeDirect() {
+	if d := k.direct.Swap(nil); d != nil {
+		d.Close()
+	}
+}
+
+// setDirect gives k a direct connection, unless k is retired.
+func (p *clientPool) setDirect(k *memberConn, d *directConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !k.noNewCalls {
+		k.direct.Store(d)
+	}
+	return !k.noNewCalls
 }
 
 // acquire returns the gRPC client for member id, for one call. After the call, pass it to release.
@@ -36,13 +63,20 @@ func (p *clientPool) acquire(id uint64) (*memberConn, error) {
 	}
 	k := p.byMember[id]
 	if k == nil {
+		k = new(memberConn)
 		conn, err := newClient(func(ctx context.Context, _ string) (net.Conn, error) {
-			return p.dial(ctx, Call, id)
+			k.closeDirect() // it may lead to a process that has lost power
+			c, err := p.dial(ctx, Call, id)
+			if err != nil {
+				return nil, err
+			}
+			k.newest.Store(c)
+			return c, nil
 		})
 		if err != nil {
 			return nil, err
 		}
-		k = &memberConn{conn: conn}
+		k.conn = conn
 		p.byMember[id] = k
 	}
 	k.calls++
@@ -56,7 +90,7 @@ func (p *clientPool) release(k *memberConn) {
 	last := k.noNewCalls && k.calls == 0
 	p.mu.Unlock()
 	if last {
-		_ = k.conn.Close()
+		k.close()
 	}
 }
 
@@ -72,7 +106,7 @@ func (p *clientPool) retire(id uint64) *memberConn {
 	}
 	p.mu.Unlock()
 	if idle {
-		_ = k.conn.Close()
+		k.close()
 	}
 	return k
 }
@@ -98,7 +132,7 @@ func (p *clientPool) members() []uint64 {
 // interrupt is retire, but also ends the calls that have begun.
 func (p *clientPool) interrupt(id uint64) {
 	if k := p.retire(id); k != nil {
-		_ = k.conn.Close() // fails if retire has closed it
+		k.close()
 	}
 }
 

@@ -17,12 +17,12 @@ type conn struct {
 	set      *connSet
 	caller   Hello           // if another member calls: its greeting, after it was admitted
 	callee   uint64          // if this member has made the connection: the ID that it called, or 0
-	ownCalls bool            // used for gRPC calls by this member
+	ownCalls bool            // used for gRPC calls by this member, or its direct connection
 	plain    bool            // without TLS, though this member has it
 	addr     string          // where this member has called, after the greeting; lentAddr if it has borrowed
 	ownRaft  bool            // used for raft's calls by this member
 	lent     bool            // it was lent, so its TLS is done
-	counters *memberCounters // nil before the greeting, and for other purposes than Raft and Call
+	counters *memberCounters // nil before the greeting, and unless Purpose.carriesTraffic
 
 	handshakeDone chan struct{} // closed when the handshake has ended; nil without TLS
 

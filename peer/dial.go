@@ -49,7 +49,7 @@ func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, to uint64, ad
 }
 
 // dial connects to member to for raft or for calls, at one of its addresses or over a connection that it has lent.
-func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (net.Conn, error) {
+func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (*conn, error) {
 	c, answer, err := p.dialFirst(ctx, purpose, to, p.withLent(to, p.cfg.Addresses(to)))
 	if err != nil {
 		if to != 0 && !errors.Is(err, context.Canceled) && p.ctx.Err() == nil {

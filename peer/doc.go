@@ -8,7 +8,8 @@
 // After the greeting, the connection carries one of these:
 //
 //   - messages of raft (purpose Raft),
-//   - gRPC calls between members (Call), or
+//   - gRPC calls between members (Call),
+//   - small calls between members without gRPC (see Port.CallDirect), or
 //   - gRPC calls that a process may also make before it is a member (Ask).
 //
 // A witness uses the same port, but has its own certificates and messages: see WitnessConn.

@@ -42,7 +42,7 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 		g.warn(host, "rejected connection on peer endpoint", "remote", remote, "error", err)
 		return err
 	}
-	answer := Answer{Hello: g.cfg.Self(), Borrows: true, CallerHost: host}
+	answer := Answer{Hello: g.cfg.Self(), Borrows: true, Direct: g.cfg.ServeDirect != nil, CallerHost: host}
 	caller := hello
 	caller.Source = answer.CallerHost
 	answer.Refusal = g.checkHello(answer.Hello, caller)
@@ -64,7 +64,7 @@ func (g *greeter) answerGreeting(ctx context.Context, c *conn) error {
 	c.set.mu.Lock()
 	c.caller = hello
 	c.set.mu.Unlock()
-	if hello.Purpose == Raft || hello.Purpose == Call {
+	if hello.Purpose.carriesTraffic() {
 		c.setMember(hello.ID)
 		g.cfg.Notices.Resolve(host) // the problem is solved
 		g.cfg.Notices.Resolve(noticeKey)
@@ -165,7 +165,7 @@ func (g *greeter) greetOver(ctx context.Context, c *conn, purpose Purpose, to ui
 		_ = c.Close()
 		return greetResult{err: fmt.Errorf("%s: %w", addr, err)}
 	}
-	if purpose == Raft || purpose == Call { // a lent connection is counted when the borrower calls
+	if purpose.carriesTraffic() { // a lent connection is counted when the borrower calls
 		c.setMember(to)
 	}
 	answer.Route = newRoute(c, addr, answer)
@@ -206,7 +206,7 @@ func (g *greeter) handshake(ctx context.Context, c *conn, host string, purpose P
 			"name", answer.Name, "remote", remote, "reason", r.Text)
 		return nil, r
 	}
-	if purpose == Raft || purpose == Call {
+	if purpose.carriesTraffic() {
 		g.cfg.Notices.Resolve(noticeKey)
 	}
 	return answer, nil
@@ -214,7 +214,7 @@ func (g *greeter) handshake(ctx context.Context, c *conn, host string, purpose P
 
 // checkAnswer calls Config.CheckAnswer for connections of members.
 func (g *greeter) checkAnswer(h Hello, purpose Purpose) *Refusal {
-	if g.cfg.CheckAnswer == nil || purpose != Raft && purpose != Call {
+	if g.cfg.CheckAnswer == nil || !purpose.carriesTraffic() {
 		return nil
 	}
 	return g.cfg.CheckAnswer(h)

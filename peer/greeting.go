@@ -45,7 +45,12 @@ const (
 	// Identify only asks which member answers. To answer, a member must not call others: these may be waiting
 	// for an answer from it.
 	Identify Purpose = "look"
+
+	directCalls Purpose = "direct" // see Port.CallDirect; for members only
 )
+
+// carriesTraffic reports whether the connection is one on which members work together.
+func (p Purpose) carriesTraffic() bool { return p == Raft || p == Call || p == directCalls }
 
 // Hello is a greeting: what each side of a connection says about itself.
 type Hello struct {
@@ -87,6 +92,8 @@ type Answer struct {
 	Refusal *Refusal `json:"refused,omitempty"`
 	// Borrows is true if the member takes connections with the purpose Spare.
 	Borrows bool `json:"borrows,omitempty"`
+	// Direct is true if it takes direct connections.
+	Direct bool `json:"direct,omitempty"`
 	// CallerHost is the host from which the connection comes, as the member sees it; empty for an earlier release.
 	CallerHost string `json:"caller_host,omitempty"`
 

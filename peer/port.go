@@ -57,6 +57,10 @@ type Config struct {
 	// Services registers the gRPC services. For those that a process may call before it is a member see
 	// AskPrefix.
 	Services func(grpc.ServiceRegistrar)
+	// ServeDirect, if set, answers Port.CallDirect of other members. It must return when ctx ends.
+	ServeDirect func(ctx context.Context, request []byte) (answer []byte)
+	// OnPush gets what member id has given to Port.Push. It must not block, and is required for Port.CallDirect.
+	OnPush func(id uint64, message []byte)
 	// OnRefusal, if set, is called when another member refuses this one.
 	OnRefusal func(*Refusal)
 	// OnMistakenMember, if set, is called on both sides when a call for a member reaches a member of another cluster.
@@ -113,6 +117,8 @@ type Port struct {
 	unusedLent map[uint64]int    // number of unused connections that Lend has made or is making, by member
 	spares     map[uint64]*spare // the unused connection that a member has or is getting from this one
 	routes     map[uint64]Route  // of the newest connection to each member
+
+	pushTargets map[uint64]pushTarget // by member
 }
 
 // Open returns a port that accepts connections.
@@ -141,7 +147,7 @@ func newPort(cfg Config) *Port {
 			opened: time.Now(), answerDue: make(chan struct{}, 1),
 		},
 		plainAddrs: make(map[string]bool), unusedLent: make(map[uint64]int),
-		spares: make(map[uint64]*spare), routes: make(map[uint64]Route),
+		spares: make(map[uint64]*spare), routes: make(map[uint64]Route), pushTargets: make(map[uint64]pushTarget),
 	}
 	p.clients = clientPool{dial: p.dial, byMember: make(map[uint64]*memberConn)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -223,6 +229,12 @@ func (p *Port) greetAndDispatch(c *conn) {
 		p.clients.endBackoff(c.caller.ID) // it may be a leader that has been out of reach
 	case Call, Ask:
 		conns = p.incomingCalls
+	case directCalls:
+		if p.cfg.ServeDirect != nil {
+			p.serveDirect(c)
+		}
+		_ = c.Close()
+		return
 	case Lend, Spare:
 		p.borrower.storeLent(c)
 		return

@@ -16,8 +16,9 @@ type Route struct {
 	// Translated is true if the member has seen another sender than this machine: there is NAT on the way.
 	Translated bool
 
-	takesSpare bool   // the member should get a spare connection
-	told       string // Hello.Addresses of this member, as the other one has last got them
+	takesSpare  bool   // the member should get a spare connection
+	takesDirect bool   // a direct connection to it is possible
+	told        string // Hello.Addresses of this member, as the other one has last got them
 }
 
 func newRoute(c *conn, addr string, answer *Answer) Route {
@@ -26,8 +27,9 @@ func newRoute(c *conn, addr string, answer *Answer) Route {
 	}
 	return Route{
 		Address: addr, Remote: c.RemoteAddr().String(), told: answer.Route.told,
-		Translated: answer.CallerHost != "" && answer.CallerHost != localnet.HostOf(c.LocalAddr().String()),
-		takesSpare: answer.Borrows && !c.plain, // without TLS, it gets connections by Lend
+		Translated:  answer.CallerHost != "" && answer.CallerHost != localnet.HostOf(c.LocalAddr().String()),
+		takesSpare:  answer.Borrows && !c.plain, // without TLS, it gets connections by Lend
+		takesDirect: answer.Direct,
 	}
 }
 

@@ -29,6 +29,8 @@ type Config struct {
 	Witnesses Witnesses      // nil if the cluster cannot have a witness
 	// Fetch calls Node.ServeFetch at a member. If it is nil, the clients of this member wait while its disk hangs.
 	Fetch func(ctx context.Context, member uint64, request []byte) ([]byte, error)
+	// Push, if set, reports whether a message is on its way to Node.ReceivePush at a member. It may be lost.
+	Push func(member uint64, message []byte) bool
 
 	ElectionTimeout  time.Duration // default: 1 s
 	HeartbeatTimeout time.Duration // default: 1 s

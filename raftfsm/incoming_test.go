@@ -2,10 +2,12 @@ package raftfsm
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/segment"
@@ -134,6 +136,37 @@ func TestCommitBeyondTheRequest(t *testing.T) {
 		testtime.Until(t, "the entries to be applied", func() bool { return f.store.Applied() == 5 })
 		if got := f.value("3"); got != "new" {
 			t.Errorf("got %q, want what the new leader sent", got)
+		}
+	})
+}
+
+// TestPushedHintIsChecked checks that a pushed hint commits only the very entry that it names, and those before it.
+func TestPushedHintIsChecked(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		f := newFollower(t, network)
+		f.append(2, entryPosition{1, 1}, 1, puts(t, 2, 2, 9, "v")...)
+		hint := func(term, index uint64) []byte {
+			return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, term), index)
+		}
+
+		for _, c := range []struct {
+			what    string
+			message []byte
+			applied uint64
+		}{
+			{"an entry of the log", hint(2, 3), 3},
+			{"a part of a hint", hint(2, 4)[:15], 3},
+			{"an older term", hint(1, 5), 3},
+			{"an entry beyond the log", hint(2, 10), 3},
+			{"a later entry of the log", hint(2, 4), 4},
+			{"an entry that the next leader has replaced", hint(3, 6), 4},
+		} {
+			f.ReceivePush(2, c.message)
+			time.Sleep(time.Millisecond)
+			if got := f.store.Applied(); got != c.applied {
+				t.Errorf("after a hint for %s, %d is applied, want %d", c.what, got, c.applied)
+			}
 		}
 	})
 }

@@ -135,7 +135,7 @@ func (n *Node) openAll() error {
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
-		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime,
+		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime, Push: n.cfg.push,
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"limpet/raftfsm/internal/entry"
 )
 
@@ -51,4 +53,13 @@ func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
 		return ErrNotLeader
 	}
 	return ErrStopped
+}
+
+func (c *Config) push(to raft.ServerID, message []byte) bool {
+	return c.Push != nil && c.Push(memberID(to), message)
+}
+
+// ReceivePush takes what member has given to Config.Push. It does not block.
+func (n *Node) ReceivePush(member uint64, message []byte) {
+	n.transport.ReceivePush(serverID(member), message)
 }

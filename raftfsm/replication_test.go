@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -91,6 +92,49 @@ func TestCommitHints(t *testing.T) {
 			if got := f.store.Rev(); got != rev {
 				t.Fatalf("the follower has revision %d, want %d", got, rev)
 			}
+		}
+	})
+}
+
+// TestPushedHints checks that a follower applies an entry at once by a pushed hint, and later if that is lost.
+func TestPushedHints(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var receiver atomic.Pointer[peerMember]
+		var losesHints atomic.Bool
+		c := newCluster(t, network, 3, func(cfg *Config) {
+			leader := cfg.MemberID
+			cfg.Push = func(member uint64, message []byte) bool {
+				to := receiver.Load()
+				if to == nil || to.id != member {
+					return false
+				}
+				if !losesHints.Load() {
+					to.ReceivePush(leader, message)
+				}
+				return true
+			}
+		})
+		f := c.follower()
+		receiver.Store(f)
+
+		for range 10 {
+			rev := c.leader().put("k", "v")
+			time.Sleep(commitInterval / 50)
+			if got := f.store.Rev(); got != rev {
+				t.Fatalf("the follower has revision %d, want %d", got, rev)
+			}
+		}
+
+		losesHints.Store(true)
+		rev := c.leader().put("k", "v")
+		time.Sleep(commitInterval / 50)
+		if f.store.Rev() == rev {
+			t.Error("the follower has applied the entry, want it to get no other hint than the lost one")
+		}
+		time.Sleep(2 * commitInterval)
+		if got := f.store.Rev(); got != rev {
+			t.Errorf("after a lost hint, the follower has revision %d, want %d", got, rev)
 		}
 	})
 }

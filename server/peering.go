@@ -98,7 +98,8 @@ func openPeering(
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
 		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
-		Services: p.local.Services(methods, imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
+		Services:    p.local.Services(methods, imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
+		ServeDirect: p.local.ServeDirect, OnPush: p.local.ReceivePush,
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
 				p.life.goUntilStop(func() { s.replica.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })

@@ -207,7 +207,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		ElectionTimeout: c.Election, HeartbeatTimeout: c.Election, ProposeTimeout: api.RequestTimeout(c.Election),
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.BeforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),
-		DeferRows: true, KeyBytes: c.Plan().Keys, CheckRoom: a.disks.CheckRoom,
+		DeferRows: true, Push: p.port.Push, KeyBytes: c.Plan().Keys, CheckRoom: a.disks.CheckRoom,
 		OnCommit: a.hub.Notify, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {

@@ -31,6 +31,14 @@ type commitHint struct {
 	term, index uint64
 }
 
+// request returns an append without entries, as raft sends it, too: the member checks that it has this very entry
+// before it accepts the commit.
+func (h commitHint) request() *raft.AppendEntriesRequest {
+	return &raft.AppendEntriesRequest{
+		RPCHeader: h.header, Term: h.term, PrevLogEntry: h.index, PrevLogTerm: h.term, LeaderCommitIndex: h.index,
+	}
+}
+
 // earlyEntries are entries of one term that are sent to a member while this leader's own disk
 // writes them. raft sends each entry later itself. Then the answer is already there, or comes soon.
 //
@@ -88,8 +96,8 @@ func (t *Transport) sendDue(id raft.ServerID, p *Peer) {
 	}
 }
 
-// sendNext sends the next entries to a member, or else the newest commit, and waits for the answer. It reports whether
-// the member has accepted a call.
+// sendNext sends the next entries to a member, or else the newest commit, and waits for the answer if there is
+// one. It reports whether it has sent something that the member has not refused.
 func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 	// Wait for the current call: it may bring the commit itself, and a member handles one call at a
 	// time anyway.
@@ -98,6 +106,10 @@ func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 	req := p.nextRequest(math.MaxInt)
 	if req == nil {
 		return false
+	}
+	if t.pushHint(id, req) {
+		p.wakeSenderIfDue()
+		return true
 	}
 	resp := new(raft.AppendEntriesResponse)
 	err := t.sendAppend(id, raft.ServerAddress(id), p, req, resp)
@@ -149,14 +161,8 @@ func (p *Peer) nextRequest(room int) *raft.AppendEntriesRequest {
 	if !p.commitDueLocked() {
 		return nil
 	}
-	// An append without entries, as raft sends it, too: the member checks that it has this very
-	// entry before it accepts the commit.
-	h := p.newestCommit
-	p.toldCommit = h.index
-	return &raft.AppendEntriesRequest{
-		RPCHeader: h.header, Term: h.term,
-		PrevLogEntry: h.index, PrevLogTerm: h.term, LeaderCommitIndex: h.index,
-	}
+	p.toldCommit = p.newestCommit.index
+	return p.newestCommit.request()
 }
 
 // nextEntriesLocked returns a call with the next early entries, and removes them from the queue.

@@ -18,6 +18,8 @@ func (t *Transport) passRPCs() {
 		select {
 		case rpc := <-t.Transport.Consumer():
 			t.pass(rpc)
+		case hint := <-t.pushedHints:
+			t.pass(raft.RPC{Command: hint.request(), RespChan: make(chan raft.RPCResponse, 1)})
 		case image := <-t.images.complete:
 			image.RespChan <- t.installImage(*image.Command.(*raft.InstallSnapshotRequest))
 		case <-t.quit:

@@ -49,6 +49,8 @@ type Config struct {
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
 	// newest ones. If there are more, raft sends them later.
 	MaxEarlyBytes int
+	// Push, if set, reports whether a message is on its way to ReceivePush of a member.
+	Push func(to raft.ServerID, message []byte) bool
 	// Screen, if set, gets each call before raft, except heartbeats. It may change the call, and returns true if it has
 	// answered it. isOwn is set for calls that this member makes to itself.
 	Screen func(rpc *raft.RPC, isOwn bool) bool
@@ -83,8 +85,9 @@ type Images interface {
 type Transport struct {
 	raft.Transport
 	cfg         Config
-	newestEntry entryPosition // the last entry that was given to the log; only raft's main goroutine uses it
-	rpcs        chan raft.RPC // calls for raft, from other members and from this one
+	newestEntry entryPosition   // the last entry that was given to the log; only raft's main goroutine uses it
+	rpcs        chan raft.RPC   // calls for raft, from other members and from this one
+	pushedHints chan commitHint // of capacity 1; see ReceivePush
 	quit        chan struct{}
 	wg          sync.WaitGroup
 	images      imageReceiver
@@ -107,7 +110,7 @@ type Transport struct {
 func New(t raft.Transport, cfg Config) *Transport {
 	wrapped := &Transport{
 		Transport: t, cfg: cfg, rpcs: make(chan raft.RPC, 1), quit: make(chan struct{}),
-		peers:  make(map[raft.ServerID]*Peer),
+		peers: make(map[raft.ServerID]*Peer), pushedHints: make(chan commitHint, 1),
 		behind: pace.Standstill{MaxAge: 10 * time.Second},
 		images: imageReceiver{complete: make(chan raft.RPC), turn: make(chan struct{}, 1)},
 	}
@@ -146,8 +149,10 @@ func (t *Transport) Appends() (sent, received uint64) {
 // EntryBytesSent returns the size of all entries that were sent, once for each member.
 func (t *Transport) EntryBytesSent() int64 { return t.entryBytesSent.Load() }
 
-func (t *Transport) header() raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.cfg.Self), Addr: []byte(t.cfg.Self)}
+func (t *Transport) header() raft.RPCHeader { return headerOf(t.cfg.Self) }
+
+func headerOf(sender raft.ServerID) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(sender), Addr: []byte(sender)}
 }
 
 // Consumer implements raft.Transport.
