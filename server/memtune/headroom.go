@@ -15,6 +15,10 @@ const (
 	maxHeadroom = 32 << 20
 	// balance weighs memory against the collector's CPU time, in seconds: see headroom.
 	balance = 0.5
+	// A collection also costs time that does not depend on the heap: it wakes threads, and shrinks stacks and pools
+	// that must grow again. So the headroom lasts for steadySeconds, as far as maxSteadyHeadroom allows.
+	steadySeconds     = 3
+	maxSteadyHeadroom = 6 << 20
 	// halfLife is how fast the rate of allocations is forgotten. It rises at once.
 	halfLife = time.Second
 	// minPeriod is the shortest time over which that rate is measured.
@@ -25,7 +29,9 @@ const (
 // a second. The collector's work is scanned × rate / headroom. So the sum of that and the headroom, each with a
 // price, is least at the square root.
 func headroom(scanned, rate float64) float64 {
-	return min(max(math.Sqrt(scanned*rate*balance), minHeadroom), max(maxHeadroom, scanned/2))
+	balanced := math.Sqrt(scanned * rate * balance)
+	steady := min(rate*steadySeconds, maxSteadyHeadroom)
+	return min(max(balanced, steady, minHeadroom), max(maxHeadroom, scanned/2))
 }
 
 // gcPercent returns the GOGC that gives a heap its headroom.

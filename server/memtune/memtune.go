@@ -24,13 +24,42 @@ import (
 const (
 	// tuneInterval is the time between two checks of the heap.
 	tuneInterval = 2 * time.Second
-	// The process counts as idle if it has allocated less than maxIdleAllocs since the last check. Free memory
-	// is returned to the system when the process becomes idle, and later if more than minReleased bytes of the
-	// heap are free, at most once in releasePause. Fewer are not worth a collection.
+	// The process counts as idle if it has allocated less than maxIdleAllocs since the last check.
 	maxIdleAllocs = 1 << 20
-	minReleased   = 3 << 19
-	releasePause  = time.Minute
+	// minReleased free bytes of the heap are worth a collection.
+	minReleased = 3 << 19
+	// releasePause is the least time between two releases, unless the process has allocated burstAllocs while it was
+	// busy. A light load is busy and idle in turns, and each release costs two collections and many page faults.
+	releasePause = time.Minute
+	burstAllocs  = 16 << 20
 )
+
+// releaseRule decides when free memory is returned to the system.
+type releaseRule struct {
+	allocs     uint64 // bytes that were allocated until the last check
+	busyAllocs uint64 // those of the busy intervals since the last release
+	releasedAt time.Time
+}
+
+// isDue gets all bytes that were allocated so far, and the free bytes of the heap. If it returns true, the caller must
+// release memory.
+func (r *releaseRule) isDue(now time.Time, allocs, free uint64) bool {
+	added := allocs - r.allocs
+	r.allocs = allocs
+	if added >= maxIdleAllocs {
+		r.busyAllocs += added
+		return false
+	}
+
+	isWorthIt := r.busyAllocs > 0 || free > minReleased
+	isAllowed := r.busyAllocs >= burstAllocs || now.Sub(r.releasedAt) >= releasePause
+	if !isWorthIt || !isAllowed {
+		return false
+	}
+	r.busyAllocs = 0
+	r.releasedAt = now
+	return true
+}
 
 // Run sets GOGC by the rate of allocations until ctx ends, unless an operator has set it. When the process becomes
 // idle, Run returns free memory to the system. It also sets a memory limit below that of the system, near which the
@@ -43,21 +72,16 @@ func Run(ctx context.Context) {
 		defer p.stop()
 	}
 	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/memory/classes/heap/free:bytes"}}
-	lastAllocs, wasBusy, releasedAt := uint64(0), false, time.Time{}
+	var release releaseRule
 	for {
 		memory.LimitHeap()
 		if paced {
 			p.adjust(time.Now())
 		}
 		metrics.Read(sample)
-		allocs, free := sample[0].Value.Uint64(), sample[1].Value.Uint64()
-		idle := allocs-lastAllocs < maxIdleAllocs
-		isWorthIt := free > minReleased && time.Since(releasedAt) >= releasePause
-		if idle && (wasBusy || isWorthIt) {
+		if release.isDue(time.Now(), sample[0].Value.Uint64(), sample[1].Value.Uint64()) {
 			_ = ReleaseMemory() // an operator could not do anything about the error
-			releasedAt = time.Now()
 		}
-		wasBusy, lastAllocs = !idle, allocs
 		if !wait.Tick(ctx.Done(), tuneInterval) {
 			return
 		}

@@ -47,6 +47,7 @@ func TestHeadroom(t *testing.T) {
 		{"just started", 0, 0, 0, 0, 13},
 		{"an idle Kubernetes", 4 * mib, 8 * mib, 30 << 10, 0, 7},
 		{"idle with a large index", 4 * mib, 200 * mib, 30 << 10, 0, 1},
+		{"a large Kubernetes", 4 * mib, 12 * mib, 3 * mib, 6, 50},
 		{"small puts", 8 * mib, 16 * mib, 36 * mib, 12, 75},
 		{"large puts", 8 * mib, 32 * mib, 900 * mib, 32, 100},
 		{"large puts beside many v2 keys", 400 * mib, 800 * mib, 900 * mib, 200, 25},
@@ -54,6 +55,39 @@ func TestHeadroom(t *testing.T) {
 		room := headroom(c.scanned, c.rate)
 		if percent := gcPercent(room, c.live); int(room/mib) != c.mib || percent != c.percent {
 			t.Errorf("%s: got %.1f MiB and GOGC %d, want %d and %d", c.name, room/mib, percent, c.mib, c.percent)
+		}
+	}
+}
+
+func TestReleases(t *testing.T) {
+	const idle, busy = maxIdleAllocs / 2, 3 * maxIdleAllocs / 2
+	perMinute := int(releasePause / tuneInterval)
+	for _, c := range []struct {
+		name    string
+		pattern []uint64 // the bytes that are allocated between two checks; it is repeated
+		free    uint64
+		want    int // releases in two minutes
+	}{
+		{"idle", []uint64{idle}, 0, 0},
+		{"idle with free memory", []uint64{idle}, 2 * minReleased, 2},
+		{"busy", []uint64{busy}, 2 * minReleased, 0},
+		{"a light load", []uint64{busy, idle, idle}, 0, 2},
+		{"bursts", []uint64{burstAllocs, idle}, 0, perMinute},
+	} {
+		var rule releaseRule
+		var allocs uint64
+		now := time.Now()
+		got := 0
+		for i := range 2 * perMinute {
+			now = now.Add(tuneInterval)
+			allocs += c.pattern[i%len(c.pattern)]
+			if rule.isDue(now, allocs, c.free) {
+				got++
+			}
+		}
+
+		if got != c.want {
+			t.Errorf("%s: got %d releases, want %d", c.name, got, c.want)
 		}
 	}
 }
