@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -107,7 +108,22 @@ func TestFailedRestorePutsLinksBack(t *testing.T) {
 	c.must(os.MkdirAll(c.path("etc/kitchen"), 0o755))
 	c.must(os.Symlink(c.write("ssd/config.yaml", "max-txn-ops: 200\n"), c.config()))
 
+	// The simulated disk of pointtest has no links.
+	hook, isLinkSynced := point.Hook, false
+	t.Cleanup(func() { point.Hook = hook })
+	point.Hook = func(path, operation string, isStep bool) error {
+		switch {
+		case operation == "sync" && path == filepath.Dir(c.config()):
+			_, err := os.Readlink(c.config())
+			isLinkSynced = err == nil
+		case operation == "remove" && path == c.config()+".restoring" && !isLinkSynced:
+			t.Error("a power cut could keep the removal of the marker, and lose the link")
+		}
+		return hook(path, operation, isStep)
+	}
+
 	c.failLate(machineJob+"--cluster paris", func() {})
+	point.Hook = hook
 	c.wantBerlin(key)
 }
 
