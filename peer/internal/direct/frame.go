@@ -28,8 +28,8 @@ const (
 )
 
 const (
-	// maxBytes bounds the frames of all calls without an answer. They fit into the buffer of a socket, so a write does not
-	// wait for the other side. A longer answer is cut off.
+	// maxBytes bounds the frames of all calls without an answer. They fit into the buffer of a socket, so a write
+	// does not wait for the other side. A longer answer is cut off.
 	maxBytes = 32 << 10
 	// writeTimeout is for a socket with a smaller buffer.
 	writeTimeout = 5 * time.Second
