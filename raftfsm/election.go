@@ -65,6 +65,11 @@ func (e *elector) startElection() {
 	}
 }
 
+// isInEarlyElection reports whether startElection has begun the current term, and no leader was seen since.
+func (e *elector) isInEarlyElection() bool {
+	return e.candidacies.Load() > 0 && e.startedTerm.Load() == e.node.raft.CurrentTerm()
+}
+
 // awaitTurn waits for so many members that should be candidates before this one, and then for a slow write of this
 // member's log. It returns false if term has ended meanwhile, or stop is closed.
 func (e *elector) awaitTurn(stop <-chan struct{}, term uint64, before int) bool {

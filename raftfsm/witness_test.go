@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -305,6 +306,59 @@ func TestFourBoardsAndAWitness(t *testing.T) {
 		m[4].start()
 		m[3].wantValue("k", "on 1, 2 and the witness")
 		m[4].wantValue("k", "on 1, 2 and the witness")
+	})
+}
+
+// losesVoteRequests is a transport that fails each request for a vote in one term.
+type losesVoteRequests struct {
+	*raft.NetworkTransport
+	term *atomic.Uint64
+}
+
+func (l losesVoteRequests) RequestVote(
+	id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse,
+) error {
+	if req.Term == l.term.Load() {
+		return errors.New("the request is lost")
+	}
+	return l.NetworkTransport.RequestVote(id, at, req, resp)
+}
+
+// TestEarlyElectionGoesOnWithTheWitness has two boards whose raft does not miss the leader by itself. The requests for
+// the witness reach the second one before that of the early election, so it would refuse a pre-vote.
+func TestEarlyElectionGoesOnWithTheWitness(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newWitnessCluster(t, network, 4)
+		leader := c.leader()
+		others := slices.DeleteFunc(c.connected(), func(p *peerMember) bool { return p == leader })
+		third, behind := others[0], others[1:]
+		var lostTerm atomic.Uint64
+		for _, p := range behind {
+			set := p.set
+			p.set = func(cfg *Config) {
+				set(cfg)
+				cfg.Transport = losesVoteRequests{cfg.Transport.(*raft.NetworkTransport), &lostTerm}
+			}
+			p.halt()
+			p.start()
+			p.awaitReady()
+
+			timeouts := p.raft.ReloadableConfig()
+			timeouts.HeartbeatTimeout, timeouts.ElectionTimeout = time.Hour, time.Hour
+			if err := p.raft.ReloadConfig(timeouts); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		c.isolate(behind[0].id, behind[1].id)
+		leader.put("k", "on two boards and the witness")
+		lostTerm.Store(leader.raft.CurrentTerm() + 1)
+		leader.halt()
+		third.halt()
+		c.isolate()
+
+		behind[0].wantValue("k", "on two boards and the witness")
 	})
 }
 

@@ -107,7 +107,7 @@ func (w *witnessCopier) catchUp(id raft.ServerID) error {
 	if err != nil {
 		return err
 	}
-	t := &witnessTerm{node: n, log: n.witness.log, link: c, id: id}
+	t := &witnessTerm{node: n, log: n.witness.log, link: c, id: id, isEarly: n.elector.isInEarlyElection()}
 	if err := t.elect(); err != nil {
 		return err
 	}
@@ -134,6 +134,10 @@ type witnessTerm struct {
 	term    uint64
 	outline link.Outline
 	common  link.Position // this member has the witness's log up to here
+
+	// isEarly: it continues an early election of this member. So the other boards are asked in the same way: without a
+	// pre-vote, and to disregard their leader. Their raft may need two more timeouts to miss it.
+	isEarly bool
 }
 
 func (t *witnessTerm) header() raft.RPCHeader {
@@ -242,7 +246,7 @@ func (t witnessTerm) preVote(id raft.ServerID) bool {
 	if id == serverID(t.node.cfg.MemberID) {
 		return t.node.Leader() == 0 // compareLogs has done the rest
 	}
-	return t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
+	return t.isEarly || t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
 }
 
 // vote reports whether a board has voted for the witness.
@@ -255,6 +259,7 @@ func (t *witnessTerm) vote(id raft.ServerID) bool {
 		resp, _ = t.node.transport.CallSelf(req).(*raft.RequestVoteResponse)
 		return resp != nil && resp.Granted
 	}
+	req.LeadershipTransfer = t.isEarly
 	return t.node.transport.RequestVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
 }
 
