@@ -144,3 +144,15 @@ func (p *clientPool) close() {
 		p.interrupt(id)
 	}
 }
+
+// directTo returns the direct connection that new calls to a member use; nil if there is none.
+func (p *clientPool) directTo(id uint64) *directConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if k := p.byMember[id]; k != nil {
+		if d := k.direct.Load(); d != nil && !d.HasEnded() {
+			return d
+		}
+	}
+	return nil
+}

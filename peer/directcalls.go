@@ -20,7 +20,7 @@ const (
 // directConn is a direct connection that this member has made.
 type directConn struct {
 	*direct.Client
-	conn *conn
+	conn, forGRPC *conn
 }
 
 // CallDirect calls Config.ServeDirect at member id, and returns its answer. Call it only after Connect has succeeded.
@@ -37,11 +37,6 @@ func (p *Port) CallDirect(ctx context.Context, id uint64, request []byte) ([]byt
 	d := k.direct.Load()
 	if d == nil || d.HasEnded() {
 		p.dialDirect(id, k)
-		return nil, ErrNotSent
-	}
-
-	// WatchConnections does not act if only this connection is silent.
-	if due := d.conn.dueAt.get(); due != 0 && p.open.now()-due >= silenceCheck {
 		return nil, ErrNotSent
 	}
 	return d.Call(ctx, request)
@@ -66,13 +61,7 @@ func (p *Port) dialDirect(id uint64, k *memberConn) {
 		}
 		defer func() { _ = c.Close() }()
 
-		// Its answers would hide that the path of the other connection has ended.
-		if c.path() != forGRPC.path() {
-			p.clients.retire(id)
-			return
-		}
-
-		d := &directConn{direct.NewClient(c), c}
+		d := &directConn{direct.NewClient(c), c, forGRPC}
 		if answer.Direct && p.clients.setDirect(k, d) { // the member may have gone back to an earlier release
 			d.Run(func(message []byte) { p.cfg.OnPush(id, message) })
 		}

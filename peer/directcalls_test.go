@@ -3,8 +3,16 @@ package peer
 import (
 	"context"
 	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"limpet/internal/wait"
 )
 
 // directPair is a member a with a direct connection to b. b echoes each request, but holds an empty one.
@@ -23,16 +31,16 @@ func echoDirect(c *Config) {
 	}
 }
 
-func newDirectPair(t *testing.T, w *network) *directPair {
+func newDirectPair(t *testing.T, w *network, set ...func(*Config)) *directPair {
 	p := &directPair{t: t, pushed: make(chan string, 1)}
-	p.a = w.open(0xa, withToken(t, oneToken), func(c *Config) {
+	p.a = w.open(0xa, append(set, withToken(t, oneToken), func(c *Config) {
 		c.OnPush = func(id uint64, message []byte) {
 			if id != 0xb {
 				t.Errorf("a push is said to be from %x", id)
 			}
 			p.pushed <- string(message)
 		}
-	})
+	})...)
 	p.b = w.open(0xb, withToken(t, oneToken), echoDirect)
 
 	p.wantCall("the first call", ErrNotSent)
@@ -88,17 +96,89 @@ func TestPushOnlySoonAfterACall(t *testing.T) {
 	})
 }
 
-func TestSilentDirectConnectionGetsNoCalls(t *testing.T) {
-	simulate(t, func(t *testing.T, w *network) {
-		p := newDirectPair(t, w)
-		end := p.hold()
-		time.Sleep(silenceCheck)
-		p.wantCall("a call behind an overdue one", ErrNotSent)
+// mutingDialer makes connections that can lose all that is written, as if a firewall had forgotten them.
+type mutingDialer struct {
+	dialer
+	muted *atomic.Pointer[conn]
+}
 
-		if err := end(); !errors.Is(err, context.Canceled) {
-			t.Errorf("the held call got %v", err)
-		}
-		p.wantCall("a call after the next answer", nil)
+type mutableConn struct {
+	net.Conn
+	muted *atomic.Pointer[conn]
+}
+
+func (d mutingDialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := d.dialer.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return &mutableConn{c, d.muted}, nil
+}
+
+func (c *mutableConn) Write(b []byte) (int, error) {
+	if muted := c.muted.Load(); muted != nil && muted.raw == c {
+		return len(b), nil
+	}
+	return c.Conn.Write(b)
+}
+
+// TestOneOfTwoConnectionsIsSilent checks that answers on the other connection do not hide that. A call that is only
+// held replaces nothing.
+func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
+	for name, pick := range map[string]func(*memberConn) *conn{
+		"gRPC":    func(k *memberConn) *conn { return k.newest.Load() },
+		"direct":  func(k *memberConn) *conn { return k.direct.Load().conn },
+		"neither": func(*memberConn) *conn { return nil },
+	} {
+		t.Run(name, simulated(func(t *testing.T, w *network) {
+			var muted atomic.Pointer[conn]
+			p := newDirectPair(t, w, func(c *Config) { c.Machine = mutingDialer{c.Machine, &muted} })
+			k, _ := p.a.clients.acquire(0xb)
+			muted.Store(pick(k))
+			p.a.clients.release(k)
+
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			var wg sync.WaitGroup
+			var wasSilent atomic.Bool
+			wg.Go(func() { p.a.WatchConnections(ctx, memberWho, func(uint64) { wasSilent.Store(true) }) })
+			end := p.hold()
+			for wait.Sleep(ctx.Done(), 50*time.Millisecond) {
+				wg.Go(func() { _ = p.a.Invoke(ctx, 0xb, memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)) })
+				if name != "neither" {
+					wg.Go(func() { _, _ = p.a.CallDirect(ctx, 0xb, []byte("echo")) })
+				}
+			}
+			wg.Wait()
+			_ = end()
+
+			if want := name != "neither"; wasSilent.Load() != want {
+				t.Errorf("the member was found silent: %v, want %v", wasSilent.Load(), want)
+			}
+			if _, err := p.a.instance(0xb); err != nil {
+				t.Errorf("a later call by gRPC got %v", err)
+			}
+			p.wantCall("a later direct call", nil)
+		}))
+	}
+}
+
+// TestLargeCallIsNoSilence has a call by gRPC that may still be on its way, while a direct one is overdue.
+func TestLargeCallIsNoSilence(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		var muted atomic.Pointer[conn]
+		p := newDirectPair(t, w, func(c *Config) { c.Machine = mutingDialer{c.Machine, &muted} })
+		muted.Store(p.a.clients.directTo(0xb).forGRPC)
+		end := p.hold()
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		large := wrapperspb.Bytes(make([]byte, 4*minBytesPerSecond))
+		var wg sync.WaitGroup
+		wg.Go(func() { _ = p.a.Invoke(ctx, 0xb, block, large, new(emptypb.Empty)) })
+		p.a.WatchConnections(ctx, memberWho, func(uint64) { t.Error("the member was found silent") })
+		wg.Wait()
+		_ = end()
 	})
 }
 

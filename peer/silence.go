@@ -25,6 +25,8 @@ import (
 //
 // A slow link, a paused one or a busy member delays the new connection, too. So no call is interrupted for these. Only
 // the connections on which this member calls count: the other member applies the rule to its own.
+//
+// Beside a direct connection, steps 1 and 2 judge it and that for gRPC each by itself. Clients wait for both.
 const (
 	// silenceCheck is the time between two checks, and how long an answer may be overdue before step 1.
 	silenceCheck = 250 * time.Millisecond
@@ -48,6 +50,13 @@ func (p *Port) WatchConnections(ctx context.Context, ping string, onSilent func(
 			p.open.closeOvertaken(id)
 
 			member := p.open.countersOf(id)
+			if d := p.clients.directTo(id); d != nil {
+				directDue, grpcDue := d.conn.dueAt.get(), d.forGRPC.dueAt.get()
+				if grpcDue > p.open.now()+pingTimeout {
+					continue // a large call may fill the link
+				}
+				since = min(since, cmp.Or(directDue, since), cmp.Or(grpcDue, since))
+			}
 			isOverdue := p.open.now()-since >= silenceCheck+2*member.typicalRoundTrip()
 			if isOverdue && !member.isChecked.Swap(true) {
 				// Owner: this call; ends with the deadlines of its pings, or with ctx.
@@ -69,7 +78,18 @@ func (p *Port) checkSilence(ctx context.Context, id uint64, since time.Duration,
 	isHeardWithin := func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		_ = p.Invoke(ctx, id, ping, new(emptypb.Empty), new(emptypb.Empty)) // an answer on any connection counts
+
+		var wg sync.WaitGroup
+		d := p.clients.directTo(id)
+		if d != nil {
+			wg.Go(func() { d.Ping(ctx) }) // Owner: this call; ends with ctx.
+		}
+		_ = p.Invoke(ctx, id, ping, new(emptypb.Empty), new(emptypb.Empty)) // any other answer counts, too
+		wg.Wait()
+
+		if d != nil {
+			return min(d.conn.readAt.get(), d.forGRPC.readAt.get()) >= began
+		}
 		return member.heardAt.get() >= began
 	}
 

@@ -76,13 +76,21 @@ func (c *Client) Close() { _ = c.out.conn.Close() }
 // Call returns the server's answer to request. If ctx ends, so does the handler's. After any other error than
 // ErrNotSent, the call may have had its effect.
 func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
-	own := call{bytes: headBytes + len(request), answer: make(chan []byte, 1)}
+	return c.exchange(ctx, kindCall, request, headBytes+len(request))
+}
+
+// Ping returns when the server has answered, which needs no handler, or when ctx or the connection has ended.
+func (c *Client) Ping(ctx context.Context) { _, _ = c.exchange(ctx, kindCancel, nil, 0) }
+
+// exchange sends a frame with a new number, if there is room for so many bytes, and returns its answer.
+func (c *Client) exchange(ctx context.Context, kind byte, request []byte, bytes int) ([]byte, error) {
+	own := call{bytes: bytes, answer: make(chan []byte, 1)}
 	number, ok := c.add(own)
 	if !ok {
 		return nil, ErrNotSent
 	}
 
-	c.out.write(frame{kindCall, number, request}) // a failure ends Run
+	c.out.write(frame{kind, number, request}) // a failure ends Run
 	select {
 	case answer := <-own.answer:
 		return answer, nil

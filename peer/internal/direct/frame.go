@@ -22,7 +22,7 @@ const (
 	headBytes = 7
 
 	kindCall   = 'c'
-	kindCancel = 'x' // it gets an answer, too, or the connection would look silent
+	kindCancel = 'x' // it gets an answer even if no such call runs, so it also serves as a ping
 	kindAnswer = 'a'
 	kindPush   = 'p'
 )
