@@ -82,7 +82,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 		}
 	}
 	if !n.Leading() {
-		if reports, err := s.askLeader(ctx); err == nil {
+		if reports, err := s.askLeader(ctx, ""); err == nil {
 			r.Members = reports
 		}
 	}
@@ -114,11 +114,14 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	return r
 }
 
-func (s *statusReporter) askLeader(ctx context.Context) (reports []MemberReport, err error) {
+// withoutSettings is the request for reports that leave out the members' settings. An earlier release ignores it.
+const withoutSettings = "without settings"
+
+func (s *statusReporter) askLeader(ctx context.Context, request string) (reports []MemberReport, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*reportTimeout) // twice as long, since the leader asks the members first
 	defer cancel()
 	out := new(wrapperspb.BytesValue)
-	if err := s.peers.callLeader(ctx, "Report", wrapperspb.Bytes(nil), out); err != nil {
+	if err := s.peers.callLeader(ctx, "Report", wrapperspb.Bytes([]byte(request)), out); err != nil {
 		return nil, err
 	}
 	return reports, json.Unmarshal(out.Value, &reports)
@@ -126,12 +129,20 @@ func (s *statusReporter) askLeader(ctx context.Context) (reports []MemberReport,
 
 func hex(id uint64) string { return fmt.Sprintf("%x", id) }
 
-func (s *statusReporter) serveReport(ctx context.Context, _ *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+func (s *statusReporter) serveReport(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
 	n := s.self.node.Load()
 	if n == nil || !n.Leading() {
 		return nil, toWire(raftfsm.ErrNotLeader)
 	}
-	return jsonReply(s.memberReports(ctx, n))
+
+	reports := s.memberReports(ctx, n)
+	for i, m := range reports {
+		if m.Health != nil && string(r.GetValue()) == withoutSettings {
+			reports[i].Health = new(*m.Health)
+			reports[i].Health.Settings = nil
+		}
+	}
+	return jsonReply(reports)
 }
 
 // memberReports asks all members for their descriptions. If this member leads, it adds what raft
