@@ -26,7 +26,7 @@ import (
 // A slow link, a paused one or a busy member delays the new connection, too. So no call is interrupted for these. Only
 // the connections on which this member calls count: the other member applies the rule to its own.
 //
-// Beside a direct connection, steps 1 and 2 judge it and that for gRPC each by itself. Clients wait for both.
+// If there is a direct connection, both it and the connection for gRPC must answer in steps 1 and 2.
 const (
 	// silenceCheck is the time between two checks, and how long an answer may be overdue before step 1.
 	silenceCheck = 250 * time.Millisecond
@@ -51,7 +51,8 @@ func (p *Port) WatchConnections(ctx context.Context, ping string, onSilent func(
 
 			member := p.open.countersOf(id)
 			if d := p.clients.directTo(id); d != nil {
-				directDue, grpcDue := d.conn.dueAt.get(), d.forGRPC.dueAt.get()
+				directDue := d.conn.dueAt.get()
+				grpcDue := d.forGRPC.dueAt.get()
 				if grpcDue > p.open.now()+pingTimeout {
 					continue // a large call may fill the link
 				}

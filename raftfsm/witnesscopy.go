@@ -246,7 +246,10 @@ func (t witnessTerm) preVote(id raft.ServerID) bool {
 	if id == serverID(t.node.cfg.MemberID) {
 		return t.node.Leader() == 0 // compareLogs has done the rest
 	}
-	return t.isEarly || t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
+	if t.isEarly {
+		return true
+	}
+	return t.node.transport.RequestPreVote(id, raft.ServerAddress(id), req, resp) == nil && resp.Granted
 }
 
 // vote reports whether a board has voted for the witness.

@@ -12,7 +12,7 @@ import (
 
 var (
 	// ErrNotSent means that the server has certainly not got a call.
-	ErrNotSent = errors.New("peer: there is no direct connection with room for the call")
+	ErrNotSent = errors.New("peer: the call was not sent: the direct connection is missing or full")
 	errBroken  = errors.New("peer: the direct connection broke")
 )
 

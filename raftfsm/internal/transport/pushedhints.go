@@ -6,7 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A pushed commit hint gets no answer, which halves its cost. It has the term and the index, each in 8 bytes,
+// A pushed commit hint gets no answer, which saves CPU time. It has the term and the index, each in 8 bytes,
 // big-endian. If it is lost, the member learns of the commit with raft's next call.
 const pushedHintBytes = 16
 
@@ -32,7 +32,9 @@ func (t *Transport) ReceivePush(leader raft.ServerID, message []byte) {
 		return
 	}
 
-	term, index := binary.BigEndian.Uint64(message), binary.BigEndian.Uint64(message[8:])
+	term := binary.BigEndian.Uint64(message)
+	index := binary.BigEndian.Uint64(message[8:])
+
 	select {
 	case <-t.pushedHints:
 	default:
