@@ -19,10 +19,8 @@ var intendedDifferences = map[string]string{
 	"limpet restore --name":          "the same",
 	"limpet snapshot restore --name": "the same",
 
-	// Steps of the scripts. The key begins with the release that has the wrong result.
-	withAncestors + " settings: A again":                          "it kept a value that was taken back",
-	withAncestors + " variables: etcdctl get under ETCDCTL_API=2": "get did not find what put had stored",
-	withAncestors + " settings: rollback: is_as_before":           "the rollback kept the new key",
+	// The key for a step of a script is "COMMIT SCRIPT: STEP", with the release that has the wrong result.
+	// At present, no step differs.
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 

@@ -45,6 +45,66 @@ func TestLabelsOfARelease(t *testing.T) {
 	})
 }
 
+// TestOriginalRevisionOfARelease lets a release take one write on an older copy of a member's data. A restore may
+// ignore the backup of that copy only if the original has taken a write afterwards. The current program must decide
+// this by the revision that the release has stored in the label.
+func TestOriginalRevisionOfARelease(t *testing.T) {
+	forEachReleaseSince(t, withOriginalRevision, func(t *testing.T, release string) {
+		folder := t.TempDir()
+		s := startWithBackup(t, release, folder)
+		waitBackup(t, rootAt(s))
+		s.Terminate(waitTimeout)
+		older, original := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "original")
+		run(t, "cp", "-a", s.DataDir, older)
+
+		// writeOnce starts the member, backs up one write, and stops the member. It returns the write's revision.
+		writeOnce := func(value string) int64 {
+			s.Run()
+			put, err := connect(t, root, s).Put(timeout(t), "writer", value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			waitBackup(t, rootAt(s))
+			s.Terminate(waitTimeout)
+			return put.Header.Revision
+		}
+		rev := writeOnce("original")
+		run(t, "mv", s.DataDir, original)
+		run(t, "mv", older, s.DataDir)
+		writeOnce("older copy")
+
+		field := fmt.Sprintf(`"original_revision":%d`, rev)
+		label := strings.TrimSpace(run(t, "grep", "-rlw", "--include=label.json", field, folder))
+		checkRestoreAsks(t, folder, "the older copy has written last")
+
+		run(t, "mv", s.DataDir, older)
+		run(t, "mv", original, s.DataDir)
+		writeOnce("original again")
+
+		restored := proc.New(t, proc.Limpet, proc.Flags(cheapPasswords))
+		run(t, currentProgram(t), "restore", "--from="+folder, "--data-dir="+restored.DataDir,
+			"--name="+restored.Name, "--initial-advertise-peer-urls="+restored.PeerURL())
+		restored.Run()
+		got := run(t, currentProgram(t), append([]string{"get", "writer"}, rootAt(restored)...)...)
+		if !strings.Contains(got, "original again") {
+			t.Errorf("the restored member has %q, want the last write of the original", got)
+		}
+
+		run(t, "sed", "-i", "s/,"+field+"//", label)
+		checkRestoreAsks(t, folder, "the label lacks the revision")
+	})
+}
+
+// checkRestoreAsks checks that the current program refuses to choose between the backups in folder.
+func checkRestoreAsks(t *testing.T, folder, situation string) {
+	t.Helper()
+	restore := []string{"restore", "--from=" + folder, "--data-dir=" + t.TempDir()}
+	res := proc.Command{Path: currentProgram(t), Args: restore}.Run(t)
+	if res.Code == 0 || !strings.Contains(res.Stderr, "--cluster") {
+		t.Errorf("%s: got %+v, want a refusal that names --cluster", situation, res)
+	}
+}
+
 // acceptJSONOutput returns the JSON of limpet backup accept, for a member that runs on an older copy of its data.
 func acceptJSONOutput(t *testing.T, path string) string {
 	t.Helper()

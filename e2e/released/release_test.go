@@ -24,6 +24,7 @@ var releases = []string{
 	withSiteFiles,
 	withAncestors,
 	withBackupEdits,
+	withOriginalRevision,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -44,6 +45,10 @@ const withAncestors = "c7d293bd"
 
 // withBackupEdits is the first release that stores which edits of the backup settings a member may take back.
 const withBackupEdits = "3171d162"
+
+// withOriginalRevision is the first release in which an older copy of a member stores the revision of the original in
+// the label of its backup.
+const withOriginalRevision = "e73e65a4"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -21,7 +22,7 @@ const scriptTimeout = 5 * time.Minute
 type scriptStep struct{ name, code, output, errors string }
 
 // knownBreaks has, by script, a step that v0.6.0 has broken and v0.7.0 has corrected. The comparison must notice
-// these. When v0.6.0 is no longer compared, name intended differences of a later release here.
+// these. No later release has such a step, so these scripts also run on v0.6.0.
 var knownBreaks = map[string]string{
 	"settings":  "A again",
 	"variables": "etcdctl get under ETCDCTL_API=2",
@@ -47,7 +48,12 @@ func TestScripts(t *testing.T) {
 		script := strings.TrimSuffix(filepath.Base(file), ".sh")
 		t.Run(script, func(t *testing.T) {
 			t.Parallel()
-			steps := runOnEach(t, file, paths)
+			toRun := maps.Clone(paths)
+			if knownBreaks[script] != "" {
+				toRun[withAncestors] = releasedProgram(t, withAncestors)
+			}
+
+			steps := runOnEach(t, file, toRun)
 			for _, step := range steps[current] {
 				if step.code != "0" {
 					t.Errorf("%s: got exit code %s: %s", step.name, step.code, step.errors)
@@ -62,8 +68,8 @@ func TestScripts(t *testing.T) {
 			}
 
 			if want := knownBreaks[script]; want != "" {
-				found := strings.Join(compareSteps(steps[withBackupEdits], steps[withAncestors]), "\n")
-				t.Logf("from v0.6.0 to v0.7.0:\n%s", found)
+				found := strings.Join(compareSteps(steps[current], steps[withAncestors]), "\n")
+				t.Logf("from v0.6.0 to the current program:\n%s", found)
 				if !strings.Contains(found, want) {
 					t.Errorf("the comparison misses that v0.6.0 has broken %q", want)
 				}
