@@ -1,4 +1,4 @@
-// Command sizecheck answers whether limpet has grown beyond the figures in SIZE.txt.
+// Command sizecheck answers whether limpet has grown beyond the figures in SIZE.txt, or beyond its budget.
 //
 // It measures the checkout that contains the current folder. With -write, it records the figures instead.
 package main
@@ -19,9 +19,17 @@ import (
 
 const recordFile = "SIZE.txt"
 
+// The release budgetRelease may have at most budgetLines code lines. The record only shows this budget, so that
+// writing the record cannot raise it.
+const (
+	budgetRelease = "v0.9.0"
+	budgetLines   = 118_660
+)
+
 const recordHead = `# The size of limpet. make check fails above a figure, and make size writes this file.
 # A commit that raises a figure says why. Never join files or lines for a figure.
 # Listed are packages above %d code lines, and types above %d methods.
+# The budget for %s is %d code lines. make check fails above it, and make size does not raise it.
 `
 
 // figures has numbers by their names in the record.
@@ -41,7 +49,7 @@ func main() {
 	}
 }
 
-// run writes the record, or returns an error with all figures that are above it.
+// run writes the record, or returns an error if limpet is above the budget or above a recorded figure.
 func run(root string, write bool) error {
 	current, err := measure(root)
 	if err != nil {
@@ -51,6 +59,13 @@ func run(root string, write bool) error {
 	if write {
 		return os.WriteFile(path, []byte(current.text()), 0o644)
 	}
+
+	if lines := current["code lines"]; lines > budgetLines {
+		return fmt.Errorf("limpet has %d code lines, but the budget for %s is %d.\n"+
+			"Remove at least %d of them by deleting or simplifying code. make size does not raise the budget",
+			lines, budgetRelease, budgetLines, lines-budgetLines)
+	}
+
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
@@ -68,7 +83,7 @@ func run(root string, write bool) error {
 
 // text returns the record. It is sorted by name, so that a changed figure is one line of a diff.
 func (f figures) text() string {
-	text := fmt.Sprintf(recordHead, largePackage, largeType)
+	text := fmt.Sprintf(recordHead, largePackage, largeType, budgetRelease, budgetLines)
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		text += fmt.Sprintf("%6d %s\n", f[name], name)
 	}
