@@ -85,7 +85,7 @@ stories: # 200 seeded stories, each scenario of the sweep, and lasting troubles;
 # ciphers and the models of raftfsm change no memory that goroutines share.
 NO_RACE := modernc.org/sqlite/lib golang.org/x/crypto/blowfish crypto/ecdh crypto/internal/fips140/edwards25519/... \
 	crypto/internal/fips140/mlkem limpet/raftfsm/witnessmodel limpet/raftfsm/internal/historymodel \
-	limpet/raftfsm/internal/windowmodel
+	limpet/raftfsm/internal/windowmodel limpet/raftfsm/internal/failovermodel
 RACE    := -race $(foreach p,$(NO_RACE),'-gcflags=$(p)=-race=false -dwarf=false')
 
 # With the threshold, the detector clears its records of a large allocation in place; mapping them anew costs a fault
