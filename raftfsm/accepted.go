@@ -49,7 +49,7 @@ func (p *proposer) withdraw(a *acceptedEntry) bool {
 // refuseAcceptedLocked answers the waiting entries with ErrNotLeader, unless this member leads in their term.
 func (p *proposer) refuseAcceptedLocked(to route) {
 	p.accepted = slices.DeleteFunc(p.accepted, func(a *acceptedEntry) bool {
-		refuse := !to.toOwnLog || a.term != p.term()
+		refuse := !to.toOwnLog || a.term != to.term
 		if refuse {
 			a.answer(ErrNotLeader)
 		}
@@ -98,20 +98,14 @@ func (p *proposer) awaitAccepted(group uint64, a *acceptedEntry) {
 	p.sendAndUnlock()
 }
 
-// leaveOwnLog is for a leader that has resigned in term. route must not return toOwnLog any more.
+// leaveOwnLog is for a leader that has resigned. route must not return toOwnLog any more.
 //
 // What waits is in no log: entries of other members are refused, and proposals take the new route. What raft has may
-// still be committed by the next leader. Other members are told so at once, and proposals are answered like those
-// that were sent to another leader.
-func (p *proposer) leaveOwnLog(term uint64) {
+// still be committed by the next leader. Other members are told so at once.
+func (p *proposer) leaveOwnLog() {
 	p.mu.Lock()
 	for _, a := range p.given {
 		a.answer(ErrLeaderChanged)
-	}
-	for _, b := range p.pending {
-		if b.term == 0 {
-			b.term = term
-		}
 	}
 	p.sendAndUnlock()
 }

@@ -165,7 +165,7 @@ func (f *fetcher) noteLeader(now knownLeader) {
 	}
 	f.node.role.told.Store(&now)
 	if n.raft.State() == raft.Leader && n.role.hasResigned() {
-		n.proposer.leaveOwnLog(n.raft.CurrentTerm())
+		n.proposer.leaveOwnLog()
 	}
 	n.proposer.send()
 	wait.Signal(n.reader.leaderSeen)

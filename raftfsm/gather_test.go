@@ -32,7 +32,7 @@ func newRecordingProposer(t *testing.T, to route) *recordingProposer {
 	p.maxUnapplied = maxBatchBytes
 	p.route = func() route { return to }
 	p.format = func() byte { return entry.BackupFormat }
-	p.apply = func(data []byte) raft.ApplyFuture {
+	p.apply = func(data []byte, _ uint64) raft.ApplyFuture {
 		p.record(data)
 		return nil
 	}
@@ -147,10 +147,9 @@ func TestAcceptedEntryTakesAPlaceUntilItIsWritten(t *testing.T) {
 	testtime.Simulate(t, func(t *testing.T) {
 		p := newProposer(1, 0, time.Hour)
 		defer p.close()
-		p.term = func() uint64 { return 1 }
-		p.route = func() route { return route{toOwnLog: true} }
+		p.route = func() route { return route{toOwnLog: true, term: 1} }
 		var inRaft []*raft.Log
-		p.apply = func(data []byte) raft.ApplyFuture {
+		p.apply = func(data []byte, _ uint64) raft.ApplyFuture {
 			inRaft = append(inRaft, &raft.Log{Data: data})
 			return new(hangingFuture)
 		}

@@ -146,5 +146,5 @@ func (e *elector) resign(term uint64) {
 	n := e.node
 	n.role.resignedTerm.Store(term) // first: from now on, nothing is sent or confirmed in this term
 	n.transport.ResetPeers()
-	n.proposer.leaveOwnLog(term)
+	n.proposer.leaveOwnLog()
 }

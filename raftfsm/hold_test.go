@@ -412,7 +412,7 @@ func TestRetryLeavesOutTheEndOfALease(t *testing.T) {
 		p.mayHold, p.format = func() bool { return true }, func() byte { return 2 }
 		p.route = func() route { return route{toOwnLog: !deposed.Load(), leader: 2, term: 6} }
 		p.forward = func(_ context.Context, _, _ uint64, data []byte) error { forwarded <- data; return nil }
-		p.apply = func([]byte) raft.ApplyFuture { deposed.Store(true); return refusedFuture{} }
+		p.apply = func([]byte, uint64) raft.ApplyFuture { deposed.Store(true); return refusedFuture{} }
 		end, revoke := make(resultChan, 1), &pb.LeaseRevokeRequest{ID: 1}
 		if err := errors.Join(
 			p.submit(&proposal{cmd: revoke, leaderOnly: true, hold: time.Hour, waiter: end}),

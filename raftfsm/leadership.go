@@ -61,7 +61,7 @@ func (n *Node) followOwnLeadership(notices <-chan bool) {
 func (n *Node) applyFirstEntry(term uint64) error {
 	for {
 		n.proposer.noteEntry()
-		err := awaitFuture(n.ctx, n.raft.Apply(n.fsm.emptyEntry(), 0))
+		err := awaitFuture(n.ctx, n.applyInTerm(n.fsm.emptyEntry(), term))
 		if err == nil || !n.role.leadsIn(term) || !wait.Sleep(n.ctx.Done(), readRetryPause) {
 			return err
 		}

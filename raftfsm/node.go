@@ -29,7 +29,7 @@ const (
 	// leader writes its log for each entry. So the member catches up.
 	//
 	// raft's queue of proposed entries has the same length. After a write of the log, raft's main
-	// goroutine itself adds entries to this queue (Node.afterStoring). It would block forever if
+	// goroutine itself adds entries to this queue (Node.afterStoring). It would wait in vain if
 	// the queue was full. So at most maxAcceptedEntries places are used for entries of other
 	// members. The others are for this member's own entries.
 	maxAppendEntries   = 16
@@ -46,6 +46,7 @@ type Node struct {
 	commitMark *raftlog.CommitMark
 	fsm        *fsm
 	proposer   *proposer
+	guard      *logGuard
 	transport  *transport.Transport
 	witness    *witnessTransport
 	reader     *reader
@@ -144,19 +145,19 @@ func (n *Node) openAll() error {
 	n.proposer = n.fsm.proposer
 	n.holder = &holder{cfg: &n.cfg, role: n.role, disk: n.disk, proposer: n.proposer, transport: n.transport}
 	n.proposer.route = n.role.route
-	n.proposer.term = func() uint64 { return n.raft.CurrentTerm() }
 	n.proposer.mayHold = n.holder.mayHold
 	n.proposer.unapplied, n.proposer.maxUnapplied = n.logs.UnappliedBytes, n.cfg.queueBytes()
 	n.proposer.measureCost = n.writeCost
 	n.proposer.format = n.fsm.entryFormat
-	n.proposer.apply = func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, 0) }
+	n.proposer.apply = n.applyInTerm
 	n.proposer.forward = n.cfg.forward
 	n.fsm.snaps, n.fsm.commitMark, n.fsm.announceCommit = snaps, n.commitMark, n.announceCommit
 	n.fetcher = newFetcher(n)
+	n.guard = &logGuard{emptyEntry: n.fsm.emptyEntry}
 	n.logs.OnHang(n.cfg.hangTime(), n.onWriteHangs)
 	n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, n.fsm.state.Leases())})
 	n.logs.Hooks = raftlog.Hooks{
-		BeforeStoring: n.transport.SendWhileStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
+		BeforeStoring: n.beforeStoring, BeforeWrite: n.cfg.BeforeWrite, AfterStoring: n.afterStoring,
 		OnBroken: n.cfg.OnBroken, NeededAbove: n.trimmer.neededAbove, StoreAgain: n.role.mustStoreAgain,
 		MayCompress: n.fsm.mayCompress, MayKeep: n.trimmer.mayKeep, BeforeTerm: n.elector.beforeTerm,
 	}

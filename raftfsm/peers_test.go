@@ -99,10 +99,15 @@ func TestLeaveOwnLog(t *testing.T) {
 		var inRaft, forwarded atomic.Int64
 		p := newProposer(1, 0, time.Hour)
 		defer p.close()
-		p.term, p.format = func() uint64 { return 5 }, func() byte { return 2 }
-		p.route = func() route { return route{toOwnLog: !left.Load(), leader: 2, term: 6} }
+		p.format = func() byte { return 2 }
+		p.route = func() route {
+			if left.Load() {
+				return route{leader: 2, term: 6}
+			}
+			return route{toOwnLog: true, term: 5}
+		}
 		p.forward = func(context.Context, uint64, uint64, []byte) error { forwarded.Add(1); return nil }
-		p.apply = func([]byte) raft.ApplyFuture { inRaft.Add(1); return new(hangingFuture) }
+		p.apply = func([]byte, uint64) raft.ApplyFuture { inRaft.Add(1); return new(hangingFuture) }
 		put := func() resultChan {
 			done := make(resultChan, 1)
 			if err := p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: done}); err != nil {
@@ -128,7 +133,7 @@ func TestLeaveOwnLog(t *testing.T) {
 		want("an entry of an earlier term", <-ofOldTerm, ErrNotLeader)
 
 		left.Store(true)
-		p.leaveOwnLog(p.term())
+		p.leaveOwnLog()
 		want("a waiting entry", <-otherWaiting, ErrNotLeader)
 		want("an entry in the write", <-otherInWrite, ErrLeaderChanged)
 		put()

@@ -43,7 +43,7 @@ type batch struct {
 	entry      []byte
 	created    time.Time
 	hold       time.Duration    // how long the leader to which it was sent may hold it
-	term       uint64           // term in which it was sent to the leader; 0 if it went to this member's own log
+	term       uint64           // the only term in which it may get into a log; 0 until it is sent
 	future     raft.ApplyFuture // set if it went to this member's own log
 	group      uint64           // number of the group in which it went there
 	awaited    bool             // a goroutine waits for the future
@@ -106,11 +106,11 @@ type leaderCalls struct {
 // written.
 type proposer struct {
 	member  uint64
-	route   func() route                        // returns where entries are sent now; called with mu held
-	term    func() uint64                       // returns raft's current term; called with mu held
-	mayHold func() bool                         // reports whether commands may be held now; called with mu held
-	format  func() byte                         // returns the format of new entries
-	apply   func(entry []byte) raft.ApplyFuture // gives an entry to raft; must not block for long
+	route   func() route // returns where entries are sent now; called with mu held
+	mayHold func() bool  // reports whether commands may be held now; called with mu held
+	format  func() byte  // returns the format of new entries
+	// Gives raft an entry for the log of term; must not block for long.
+	apply func(entry []byte, term uint64) raft.ApplyFuture
 	// Returns when the entry is committed or has failed, or when ctx ends.
 	forward func(ctx context.Context, leader, term uint64, entry []byte) error
 	// Returns the size of the entries in this member's log that are not applied; called with mu held.
@@ -284,7 +284,7 @@ func (p *proposer) sendAndUnlock() {
 		to := p.route()
 		p.refuseAcceptedLocked(to)
 		if to.toOwnLog {
-			own, others = p.takeGroupLocked()
+			own, others = p.takeGroupLocked(to.term)
 		} else {
 			p.forwardLocked(to)
 		}
@@ -309,8 +309,8 @@ func (p *proposer) waitingBytesLocked() int {
 	return size
 }
 
-// takeGroupLocked returns what raft is to write next; nothing while a rule of nextentry.go delays that.
-func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
+// takeGroupLocked returns what raft is to write next in term; nothing while a rule of nextentry.go delays that.
+func (p *proposer) takeGroupLocked(term uint64) (own *batch, others []*acceptedEntry) {
 	unapplied := p.unapplied()
 	// Unless a follower can take more, only the end of earlier entries lets a new proposal go.
 	awaitsEarlier := unapplied > 0 && !p.cost.overlaps
@@ -331,6 +331,7 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 	}
 	if own != nil {
 		own.group = p.group
+		own.term = term
 		p.pending[own.number] = own
 	}
 	p.sendPlanned = p.writing || awaitsEarlier
@@ -343,10 +344,10 @@ func (p *proposer) takeGroupLocked() (own *batch, others []*acceptedEntry) {
 func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry) {
 	var future raft.ApplyFuture
 	if own != nil {
-		future = p.apply(own.entry)
+		future = p.apply(own.entry, own.term)
 	}
 	for _, a := range others {
-		a.future = p.apply(a.data)
+		a.future = p.apply(a.data, a.term)
 	}
 	for _, a := range others {
 		// Owner: the proposer; ends with the future, or with ctx. takeAcceptedLocked has called wg.Add.
@@ -536,7 +537,7 @@ func (p *proposer) handleFailure(b *batch, err error) {
 	switch {
 	case errors.Is(err, ErrNotLeader):
 		p.retryLocked(b)
-	case errors.Is(err, ErrLeaderChanged) && b.term != 0: // after leaveOwnLog: the next leader probably commits it
+	case errors.Is(err, ErrLeaderChanged): // the next leader may commit it
 	default:
 		p.mu.Unlock()
 		p.answerBatch(b.number, err)
@@ -557,7 +558,7 @@ func (p *proposer) answerOlderTerms(term uint64) {
 	p.mu.Lock()
 	for number, b := range p.pending {
 		switch {
-		case b.term == 0 || b.term >= term:
+		case b.term >= term:
 		case b.calls == nil:
 			numbers = append(numbers, number)
 		default:

@@ -178,7 +178,7 @@ func TestProposeTimeout(t *testing.T) {
 
 // TestQueueIsBounded checks that proposals are refused when the queue is full.
 func TestQueueIsBounded(t *testing.T) {
-	never := func([]byte) raft.ApplyFuture { return nil }
+	never := func([]byte, uint64) raft.ApplyFuture { return nil }
 	for name, size := range map[string]int{"count": 0, "bytes": 1 << 20} {
 		data := make([]byte, size)
 		fill := func(p *proposer) (err error) {

@@ -78,9 +78,10 @@ func (r *role) route() route {
 	if !r.started.Load() {
 		return route{}
 	}
-	if r.raft.State() == raft.Leader && !r.hasResigned() {
-		return route{toOwnLog: true}
+	if term := r.raft.CurrentTerm(); r.leadsIn(term) && !r.hasResigned() {
+		return route{toOwnLog: true, term: term}
 	}
+
 	known := r.knownLeader()
 	if known.Leader == r.cfg.MemberID || r.cfg.Peers == nil {
 		known.Leader = 0
