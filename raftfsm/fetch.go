@@ -27,7 +27,8 @@ type (
 	}
 	fetchAnswer struct {
 		knownLeader
-		Entries []*raft.Log // committed entries from After+1 on, without gaps
+		IsGuarded bool        // see route.isGuarded
+		Entries   []*raft.Log // committed entries from After+1 on, without gaps
 	}
 )
 
@@ -137,6 +138,9 @@ func (f *fetcher) ask(source uint64) (fetchAnswer, error) {
 	if req.Hash == nil && !n.history.agreesWith(answer.Term) {
 		return fetchAnswer{}, errOtherEntries
 	}
+	if answer.IsGuarded {
+		n.role.calls.NoteGuarded(answer.Term)
+	}
 	f.noteLeader(answer.knownLeader)
 	return answer, nil
 }
@@ -209,6 +213,7 @@ func (n *Node) ServeFetch(ctx context.Context, request []byte) ([]byte, error) {
 		size += fetchedSize(e)
 	}
 	answer.knownLeader = n.role.knownLeader()
+	answer.IsGuarded = n.role.leadsIn(answer.Term) || n.role.calls.IsGuarded(answer.Term)
 	if !n.history.trusts(answer.knownLeader) { // the caller would read by that leader's index
 		answer.Leader = 0
 	}

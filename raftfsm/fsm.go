@@ -173,7 +173,7 @@ func (f *fsm) markCommitted(newest *raft.Log) {
 func (f *fsm) applyEntry(l *raft.Log, answers []proposalResult) []proposalResult {
 	if l.Term > f.term {
 		f.term = l.Term
-		f.proposer.answerOlderTerms(l.Term)
+		f.proposer.resendOlderTerms(l.Term)
 	}
 	head, rest, err := entry.DecodeHead(l.Data)
 	if err != nil {
@@ -254,6 +254,7 @@ func (f *fsm) Restore(io.ReadCloser) error {
 		return f.haltErr
 	}
 	f.snaps.Adopting.Store(false)
+	f.proposer.noteAdoption()
 	if f.cfg.OnJump != nil {
 		f.cfg.OnJump()
 	}

@@ -62,12 +62,11 @@ func TestEntryStaysInItsTerm(t *testing.T) {
 				}
 
 				time.Sleep(time.Second)
-				answered := writer.store.Rev()
 				close(resume)
 				err := <-result
 				time.Sleep(time.Second)
-				if writer.store.Rev() != answered {
-					t.Errorf("the put has returned %v, and was made %d times", err, writer.store.Rev()-before)
+				if made := writer.store.Rev() - before; err != nil || made != 1 {
+					t.Errorf("the put has returned %v, and was made %d times", err, made)
 				}
 			})
 		})

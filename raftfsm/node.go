@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/auth"
+	"limpet/internal/member/leadercall"
 	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/logdir"
@@ -36,9 +37,14 @@ const (
 	maxAcceptedEntries = maxAppendEntries - 2
 )
 
+// callOwner keeps the name of the embedded field unexported.
+type callOwner = leadercall.Owner
+
 // Node runs raft on this member: it proposes commands, applies what is committed, and confirms
 // reads. All methods may be called concurrently.
 type Node struct {
+	callOwner
+
 	cfg        Config
 	log        *slog.Logger
 	raft       *raft.Raft
@@ -92,7 +98,8 @@ func Open(cfg Config) (*Node, error) {
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.setReady = sync.OnceFunc(func() { close(n.ready) })
-	n.role = &role{cfg: &n.cfg, closed: n.ctx.Done()}
+	n.role = &role{cfg: &n.cfg, closed: n.ctx.Done(), calls: leadercall.Of(n)}
+	n.role.calls.Leader = n.Leader
 	n.role.told.Store(new(knownLeader))
 	n.disk = &diskSpeed{logs: n.logs, log: n.log}
 	if err := n.openAll(); err != nil {
@@ -136,7 +143,7 @@ func (n *Node) openAll() error {
 		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
-		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime, Push: n.cfg.push,
+		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime, Push: n.cfg.push, OnGuarded: n.role.calls.NoteGuarded,
 	})
 	n.witness = newWitnessTransport(n, snaps)
 	n.trimmer = &trimmer{

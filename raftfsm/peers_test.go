@@ -137,12 +137,12 @@ func TestLeaveOwnLog(t *testing.T) {
 		want("a waiting entry", <-otherWaiting, ErrNotLeader)
 		want("an entry in the write", <-otherInWrite, ErrLeaderChanged)
 		put()
-		p.answerOlderTerms(6)
-		want("a proposal in the write", (<-ownInWrite).err, ErrLeaderChanged)
+		p.resendOlderTerms(6) // for the proposal in the write
 		time.Sleep(time.Second)
-		if inRaft.Load() != 3 || forwarded.Load() != 2 || len(ownWaiting) != 0 {
-			t.Errorf("got %d entries in raft, %d forwarded, %d answers; want 3, 2 and 0",
-				inRaft.Load(), forwarded.Load(), len(ownWaiting))
+		answers := len(ownInWrite) + len(ownWaiting)
+		if inRaft.Load() != 3 || forwarded.Load() != 3 || answers != 0 {
+			t.Errorf("got %d entries in raft, %d forwarded, %d answers; want 3, 3 and 0",
+				inRaft.Load(), forwarded.Load(), answers)
 		}
 	})
 }

@@ -49,7 +49,9 @@ type batch struct {
 	awaited    bool             // a goroutine waits for the future
 	calls      *leaderCalls     // counts the call to the leader; nil once that has returned
 	cancelCall func()           // ends that call; nil unless it was sent to the leader
-	isOutdated bool             // a newer term has begun during the call
+	// It is sent again if it was not applied when its term ends. That needs a leader that guards its log, and a member
+	// that applies every entry.
+	mayResend bool
 }
 
 type proposal struct {
@@ -84,6 +86,8 @@ type route struct {
 	toOwnLog bool
 	leader   uint64 // 0: no leader is known
 	term     uint64 // term in which the leader leads, as far as this member knows
+	// The leader has a logGuard, and has said so. Up to v0.8.0, it may write an entry in a later term, or twice.
+	isGuarded bool
 }
 
 // leaderCalls counts the entries that are on their way to the leader of a term, over one connection.
@@ -137,6 +141,7 @@ type proposer struct {
 	pending     map[uint64]*batch // batches that were sent and not answered, by number
 	checkTimer  *time.Timer       // calls check
 	checkAt     time.Time         // when checkTimer fires; zero if it is not set
+	appliedTerm uint64            // of the newest entry that was applied
 	closed      bool
 	mustSearch  bool // takeAbandonedLocked may find something
 
@@ -282,6 +287,9 @@ func (p *proposer) sendAndUnlock() {
 	p.sendPlanned = false
 	if !p.closed && p.waitingLocked() > 0 {
 		to := p.route()
+		if to.term < p.appliedTerm { // the fetcher is ahead of raft, and resendOlderTerms has run already
+			to = route{}
+		}
 		p.refuseAcceptedLocked(to)
 		if to.toOwnLog {
 			own, others = p.takeGroupLocked(to.term)
@@ -332,6 +340,7 @@ func (p *proposer) takeGroupLocked(term uint64) (own *batch, others []*acceptedE
 	if own != nil {
 		own.group = p.group
 		own.term = term
+		own.mayResend = true
 		p.pending[own.number] = own
 	}
 	p.sendPlanned = p.writing || awaitsEarlier
@@ -384,7 +393,8 @@ func (p *proposer) forwardLocked(to route) {
 		*count++
 		ctx, cancel := context.WithCancel(p.ctx)
 		p.calls.leader = to.leader
-		b.calls, b.cancelCall, b.isOutdated = p.calls, cancel, false
+		b.calls, b.cancelCall = p.calls, cancel
+		b.mayResend = to.isGuarded
 		p.pending[b.number] = b
 		p.planCheckLocked(b)
 		// Owner: the proposer; ends with the leader's answer or the call's deadline.
@@ -412,46 +422,13 @@ func (p *proposer) forwardBatch(ctx context.Context, to route, b *batch, count *
 	b.cancelCall()
 	*count--
 	b.calls = nil
-	switch {
-	case errors.Is(err, ErrNotLeader):
+	if errors.Is(err, ErrNotLeader) {
 		p.pausedUntil = time.Now().Add(refusalPause)
 		p.retryLocked(b)
-	case b.isOutdated:
-		defer p.answerBatch(b.number, ErrLeaderChanged)
 	}
-	// After any other error it is unknown whether the entry will be committed. The proposals are
-	// answered when the FSM applies the entry, when it applies one of a newer term, or after the
-	// timeout.
+	// After any other error it is unknown whether the entry will be committed. That ends when the FSM applies the entry
+	// or one of a newer term, or after the timeout.
 	p.sendAndUnlock()
-}
-
-// retryLocked puts a batch that is in no log into retries. Its proposals with leaderOnly are
-// refused instead.
-func (p *proposer) retryLocked(b *batch) {
-	if p.pending[b.number] != b || p.closed {
-		return
-	}
-	delete(p.pending, b.number)
-	before := len(b.proposals)
-	if b.proposals = refuseLeaderOnly(b.proposals); len(b.proposals) == 0 {
-		return
-	}
-	if len(b.proposals) < before {
-		p.encode(b)
-	}
-	b.term, b.future, b.awaited, b.hold, b.cancelCall = 0, nil, false, 0, nil
-	p.retries = append(p.retries, b)
-	p.mustSearch = true // calls may have ended while b was away
-}
-
-// refuseLeaderOnly answers the proposals with leaderOnly with ErrNotLeader, and returns the others.
-func refuseLeaderOnly(all []*proposal) []*proposal {
-	return slices.DeleteFunc(all, func(pr *proposal) bool {
-		if pr.leaderOnly {
-			pr.fail(ErrNotLeader)
-		}
-		return pr.leaderOnly
-	})
 }
 
 // refuseLeaderOnlyLocked refuses the proposals with leaderOnly that are in the queue.
@@ -528,60 +505,23 @@ func (p *proposer) takeProposals(h entry.Head, data []byte) []*proposal {
 	return b.proposals
 }
 
-// handleFailure handles a batch whose future has returned err. If the batch is in no log, it is
-// sent again; else its proposals are answered with the error. Then the next batch is sent, since
-// the log will not call send for this one.
+// handleFailure handles a batch whose future has returned err. Then the next batch is sent, since the log will not call
+// send for this one.
 func (p *proposer) handleFailure(b *batch, err error) {
 	err = fromRaftError(err)
+	var failed []*proposal
 	p.mu.Lock()
 	switch {
 	case errors.Is(err, ErrNotLeader):
 		p.retryLocked(b)
-	case errors.Is(err, ErrLeaderChanged): // the next leader may commit it
-	default:
-		p.mu.Unlock()
-		p.answerBatch(b.number, err)
-		p.mu.Lock()
+	case !errors.Is(err, ErrLeaderChanged) && p.pending[b.number] == b: // else the next term decides
+		delete(p.pending, b.number)
+		failed = b.proposals
 	}
 	p.writing = p.writing && b.group != p.group
 	p.sendAndUnlock()
-}
 
-// answerOlderTerms answers the batches that were sent to a leader of an earlier term with
-// ErrLeaderChanged. An entry of a newer term has been applied, so they cannot be committed any
-// more.
-//
-// If the call to that leader has not returned, its refusal may be on the way, after which the batch is sent again. So
-// such a batch waits for a short time.
-func (p *proposer) answerOlderTerms(term uint64) {
-	var numbers []uint64
-	p.mu.Lock()
-	for number, b := range p.pending {
-		switch {
-		case b.term >= term:
-		case b.calls == nil:
-			numbers = append(numbers, number)
-		default:
-			b.isOutdated = true
-			time.AfterFunc(refusalPause+p.cost.toLeader, b.cancelCall)
-		}
-	}
-	p.mu.Unlock()
-	for _, number := range numbers {
-		p.answerBatch(number, ErrLeaderChanged)
-	}
-}
-
-// answerBatch answers the proposals of a batch with err.
-func (p *proposer) answerBatch(number uint64, err error) {
-	p.mu.Lock()
-	b := p.pending[number]
-	delete(p.pending, number)
-	p.mu.Unlock()
-	if b == nil {
-		return
-	}
-	for _, pr := range b.proposals {
+	for _, pr := range failed {
 		pr.fail(err)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
-	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/sqlstore"
 	"limpet/testtime"
@@ -317,45 +316,4 @@ func TestResponseWithoutCallerHoldsNoRows(t *testing.T) {
 			t.Errorf("the compaction has not ended: %v", err)
 		}
 	})
-}
-
-// After a hand-over, the first entry of the new leader may arrive before the refusal of the old one.
-func TestWriteSurvivesANewTermBeforeItsRefusal(t *testing.T) {
-	for refuses, want := range map[bool]error{true: nil, false: ErrLeaderChanged} {
-		testtime.Simulate(t, func(t *testing.T) {
-			p := newRecordingProposer(t, route{})
-			var term atomic.Uint64
-			term.Store(1)
-			p.route = func() route { return route{leader: 1 + term.Load(), term: term.Load()} }
-			p.forward = func(ctx context.Context, _, sentIn uint64, data []byte) error {
-				if sentIn == 2 {
-					p.record(data)
-					return nil
-				}
-				if refuses && wait.Sleep(ctx.Done(), refusalPause/2) {
-					return ErrNotLeader
-				}
-				<-ctx.Done()
-				return ctx.Err()
-			}
-
-			done := make(resultChan, 1)
-			if err := p.submit(&proposal{cmd: &pb.PutRequest{Key: []byte("k")}, waiter: done}); err != nil {
-				t.Fatal(err)
-			}
-			term.Store(2)
-			p.answerOlderTerms(2)
-			time.Sleep(2 * refusalPause)
-
-			var got error
-			if len(done) > 0 {
-				got = (<-done).err
-			} else {
-				p.wantSent(1)
-			}
-			if !errors.Is(got, want) {
-				t.Errorf("with a refusal: %t; got %v, want %v", refuses, got, want)
-			}
-		})
-	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/member/leadercall"
 	"limpet/raftfsm/internal/transport"
 )
 
@@ -19,6 +20,7 @@ type role struct {
 	closed  <-chan struct{} // with the Node
 	raft    *raft.Raft
 	started atomic.Bool // field raft is set
+	calls   *leadercall.Set
 
 	leading      atomic.Bool   // this member leads, and has applied an entry of its term
 	leaderTerm   atomic.Uint64 // the newest term in which that was so
@@ -79,14 +81,14 @@ func (r *role) route() route {
 		return route{}
 	}
 	if term := r.raft.CurrentTerm(); r.leadsIn(term) && !r.hasResigned() {
-		return route{toOwnLog: true, term: term}
+		return route{toOwnLog: true, term: term, isGuarded: true}
 	}
 
 	known := r.knownLeader()
 	if known.Leader == r.cfg.MemberID || r.cfg.Peers == nil {
 		known.Leader = 0
 	}
-	return route{leader: known.Leader, term: known.Term}
+	return route{leader: known.Leader, term: known.Term, isGuarded: r.calls.IsGuarded(known.Term)}
 }
 
 // endRaftGoroutine is called on a goroutine of raft that has met a damaged entry. raft would panic, or go on without

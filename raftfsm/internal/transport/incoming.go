@@ -43,6 +43,7 @@ func (t *Transport) pass(rpc raft.RPC) {
 		return
 	}
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !IsHeartbeat(req) {
+		t.noteGuardMark(req)
 		t.appendsReceived.Add(1)
 		rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 	}

@@ -18,7 +18,8 @@ import (
 //	 2      8     Stalled in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
 //	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian;
-//	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise, and a 1 if mayOverlap (since v0.8.0)
+//	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise, and a 1 if mayOverlap (since v0.8.0);
+//	              then guardMark
 //
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
@@ -155,6 +156,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	}
 	switch {
 	case q.Kind == noQuestion:
+		t.noteGuardMark(req)
 		t.behind.Excuse(q.Stalled)
 		t.roundTrip.Store(int64(q.roundTrip))
 		t.mayOverlap.Store(q.mayOverlap)

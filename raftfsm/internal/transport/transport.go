@@ -49,6 +49,8 @@ type Config struct {
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the
 	// newest ones. If there are more, raft sends them later.
 	MaxEarlyBytes int
+	// OnGuarded, if set, gets the term of each call with guardMark, before raft does.
+	OnGuarded func(term uint64)
 	// Push, if set, reports whether a message is on its way to ReceivePush of a member.
 	Push func(to raft.ServerID, message []byte) bool
 	// Screen, if set, gets each call before raft, except heartbeats. It may change the call, and returns true if it has
@@ -174,6 +176,7 @@ func (t *Transport) AppendEntries(
 		}
 		began, beat := time.Now(), *req
 		*questionField(&beat) = encodeQuestion(t.heartbeatNote(p, req.Term), t.cfg.Applied())
+		addGuardMark(&beat)
 		err := t.appendAsLeader(id, at, &beat, resp)
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		if err == nil {
@@ -234,6 +237,7 @@ func (t *Transport) sendPart(
 	}
 	part.Entries = part.Entries[:CountForCall(part.Entries)]
 	part.LeaderCommitIndex = min(req.LeaderCommitIndex, LastIndexOf(part))
+	addGuardMark(part)
 	err = t.sendAppend(id, at, p, part, resp)
 	return !resp.Success || LastIndexOf(part) == LastIndexOf(req), err
 }

@@ -1,0 +1,76 @@
+// Package leadercall answers: when does a member give up a call to its leader, and may it repeat the call?
+//
+// A leader without power or link closes no connection. So all calls that a member passes on to it are in one Set:
+// entries, questions for reads, renewals of leases, and the rest. They end when another member leads, or when their
+// connection is silent. The caller decides whether to make the call again.
+package leadercall
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+)
+
+// Set has the calls of one member to its leaders. All methods may be called concurrently.
+type Set struct {
+	// Leader returns the member that leads now; 0 if none is known. It is set before the first call.
+	Leader func() uint64
+
+	running     sync.Map // has a *call as key for each call that is under way
+	guardedTerm atomic.Uint64
+}
+
+type call struct {
+	leader uint64
+	cancel context.CancelFunc
+}
+
+// Begin returns the context for a call to leader. The caller must call end afterwards.
+func (s *Set) Begin(ctx context.Context, leader uint64) (_ context.Context, end func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	c := &call{leader, cancel}
+	s.running.Store(c, nil)
+
+	// NoteLeader may have run since the caller has chosen leader.
+	if now := s.Leader(); now != 0 && now != leader {
+		cancel()
+	}
+	return ctx, func() {
+		s.running.Delete(c)
+		cancel()
+	}
+}
+
+// NoteLeader ends the calls to all other members.
+func (s *Set) NoteLeader(leader uint64) { s.endIf(func(c *call) bool { return c.leader != leader }) }
+
+// NoteSilence ends the calls to a member.
+func (s *Set) NoteSilence(member uint64) { s.endIf(func(c *call) bool { return c.leader == member }) }
+
+func (s *Set) endIf(mustEnd func(*call) bool) {
+	for key := range s.running.Range {
+		if c := key.(*call); mustEnd(c) {
+			c.cancel()
+		}
+	}
+}
+
+// NoteGuarded records that the leader of term has said that it guards its log. Such a leader writes an entry only in
+// the term that the entry names, and only once.
+func (s *Set) NoteGuarded(term uint64) {
+	// If an older term overwrites a newer one in a race, the next heartbeat corrects that.
+	if term > s.guardedTerm.Load() {
+		s.guardedTerm.Store(term)
+	}
+}
+
+// IsGuarded reports whether term is the newest one of NoteGuarded.
+func (s *Set) IsGuarded(term uint64) bool { return term == s.guardedTerm.Load() }
+
+// Owner has a Set. raftfsm.Node embeds it, so that other packages reach the Set without a name that is released.
+type Owner struct{ set Set }
+
+func (o *Owner) calls() *Set { return &o.set }
+
+// Of returns the Set of a struct that embeds Owner.
+func Of(owner interface{ calls() *Set }) *Set { return owner.calls() }
