@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/discovery"
+	"limpet/internal/member/leadercall"
 	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -79,11 +80,8 @@ func (c *peerClient) addresses(id uint64) []string {
 	return slices.DeleteFunc(union(filter(all, isNear), all), isOwn)
 }
 
-// leaderCheckPause is the time between two checks whether the member that was called still leads.
-const leaderCheckPause = 50 * time.Millisecond
-
-// callLeader calls a method of the leader. A leader without power closes no connection. So the call ends with
-// raftfsm.ErrLeaderChanged when another member leads. It may have had its effect then.
+// callLeader calls a method of the leader. The call ends with raftfsm.ErrLeaderChanged when another member leads, or
+// the connection is silent. It may have had its effect then.
 func (c *peerClient) callLeader(ctx context.Context, method string, req, resp proto.Message) error {
 	n := c.self.node.Load()
 	if n == nil {
@@ -93,16 +91,9 @@ func (c *peerClient) callLeader(ctx context.Context, method string, req, resp pr
 	if leader == 0 || n.Membership().WasRemoved(leader) { // the members that are left will elect another one
 		return raftfsm.ErrNoLeader
 	}
-	call, cancel := context.WithCancel(ctx)
-	defer cancel()
-	// Owner: this call; ends with it.
-	go func() {
-		for wait.Sleep(call.Done(), leaderCheckPause) {
-			if now := n.Leader(); now != 0 && now != leader {
-				cancel()
-			}
-		}
-	}()
+
+	call, end := leadercall.Of(n).Begin(ctx, leader)
+	defer end()
 	err := c.port.Invoke(call, leader, memberPath+method, req, resp)
 	if err != nil && call.Err() != nil && ctx.Err() == nil {
 		return raftfsm.ErrLeaderChanged

@@ -171,8 +171,7 @@ func (f *fetcher) noteLeader(now knownLeader) {
 	if n.raft.State() == raft.Leader && n.role.hasResigned() {
 		n.proposer.leaveOwnLog()
 	}
-	n.proposer.send()
-	wait.Signal(n.reader.leaderSeen)
+	n.turnToLeader()
 }
 
 // forgetLeader keeps only the term: clients must not see it go back.

@@ -90,7 +90,7 @@ func (n *Node) followLeaderChanges(seen <-chan raft.Observation) {
 	}
 }
 
-// noteLeader sends the proposals and reads that were waiting for a leader.
+// noteLeader is called when raft has found a leader.
 func (n *Node) noteLeader(id uint64, isNew bool) {
 	if isNew {
 		n.role.newestLeader.Store(&seenLeader{id, time.Now()})
@@ -101,6 +101,12 @@ func (n *Node) noteLeader(id uint64, isNew bool) {
 	}
 
 	n.elector.endElection()
+	n.turnToLeader()
+}
+
+// turnToLeader ends the calls to earlier leaders, and sends what was waiting for a leader.
+func (n *Node) turnToLeader() {
+	n.role.calls.NoteLeader()
 	n.proposer.send()
 	wait.Signal(n.reader.leaderSeen)
 }
@@ -119,5 +125,5 @@ func (n *Node) NoteGreeting(member uint64) {
 // NoteSilence tells the node that its calls to a member may hang, while later ones use a new connection.
 func (n *Node) NoteSilence(member uint64) {
 	n.proposer.forgetCallsTo(member)
-	n.reader.cancelCallTo(member)
+	n.role.calls.NoteSilence(member)
 }

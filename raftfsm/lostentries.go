@@ -101,12 +101,12 @@ func (l *lostEntries) commitBarrier() (uint64, error) {
 	if leader == 0 || n.cfg.Peers == nil {
 		return 0, ErrNoLeader
 	}
-	if err := n.cfg.forward(n.ctx, leader, term, n.fsm.emptyEntry()); err != nil {
+	if err := n.forward(n.ctx, leader, term, n.fsm.emptyEntry()); err != nil {
 		return 0, err
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, confirmTimeout)
 	defer cancel()
-	return n.cfg.Peers.ReadIndex(ctx, leader)
+	return n.askIndex(ctx, leader)
 }
 
 // endIfRestored ends the restriction if the log has reached the lost position, or has the committed entry at barrier.

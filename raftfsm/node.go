@@ -157,7 +157,7 @@ func (n *Node) openAll() error {
 	n.proposer.measureCost = n.writeCost
 	n.proposer.format = n.fsm.entryFormat
 	n.proposer.apply = n.applyInTerm
-	n.proposer.forward = n.cfg.forward
+	n.proposer.forward = n.forward
 	n.fsm.snaps, n.fsm.commitMark, n.fsm.announceCommit = snaps, n.commitMark, n.announceCommit
 	n.fetcher = newFetcher(n)
 	n.guard = &logGuard{emptyEntry: n.fsm.emptyEntry}

@@ -88,7 +88,7 @@ func (h *historyCheck) askReadIndex(ctx context.Context) (uint64, error) {
 	}
 
 	committed := h.committed() // before the call, so Raft guarantees an index that is not below it
-	index, err := n.cfg.Peers.ReadIndex(ctx, to.leader)
+	index, err := n.askIndex(ctx, to.leader)
 	switch {
 	case err != nil:
 		return 0, err

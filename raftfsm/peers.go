@@ -21,10 +21,26 @@ type Peers interface {
 }
 
 // forward sends an entry to the leader and returns when it is committed or has failed.
-func (c *Config) forward(ctx context.Context, leader, term uint64, entry []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, c.ProposeTimeout)
+//
+// A leader that does not guard its log cannot get the entry again. That call must outlast a pause of the link, so it
+// ends only with its term or its connection.
+func (n *Node) forward(ctx context.Context, leader, term uint64, entry []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
-	return c.Peers.Propose(ctx, leader, term, entry)
+
+	if n.role.calls.IsGuarded(term) {
+		var end func()
+		ctx, end = n.role.calls.Begin(ctx, leader)
+		defer end()
+	}
+	return n.cfg.Peers.Propose(ctx, leader, term, entry)
+}
+
+// askIndex returns the result of ConfirmedIndex at the leader.
+func (n *Node) askIndex(ctx context.Context, leader uint64) (uint64, error) {
+	ctx, end := n.role.calls.Begin(ctx, leader)
+	defer end()
+	return n.cfg.Peers.ReadIndex(ctx, leader)
 }
 
 // Accept proposes the entry of another member if this one leads in term, and returns when the entry is applied here.

@@ -1,11 +1,9 @@
 package raftfsm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -36,8 +34,6 @@ type reader struct {
 	node       *Node
 	requests   chan *readRequest
 	leaderSeen chan struct{} // of capacity 1; a value makes waiting reads try again, since there is a leader
-
-	questions sync.Map // has a *context.CancelFunc as key for each question to another member that is under way
 }
 
 // ReadIndex returns when the published view has every write that was acknowledged before the call,
@@ -135,8 +131,6 @@ func (r *reader) awaitConfirmedIndex() error {
 	defer cancel()
 	index, err := n.ConfirmedIndex(ctx)
 	if errors.Is(err, ErrNotLeader) {
-		r.questions.Store(&cancel, nil)
-		defer r.questions.Delete(&cancel)
 		index, err = n.history.askReadIndex(ctx)
 	}
 	if err == nil {
@@ -146,16 +140,6 @@ func (r *reader) awaitConfirmedIndex() error {
 		n.cfg.Observe.Wait(time.Since(began), err != nil)
 	}
 	return err
-}
-
-// cancelCallTo makes the waiting reads ask again, if their question may have gone to that member.
-func (r *reader) cancelCallTo(member uint64) {
-	if cmp.Or(r.node.Leader(), member) != member {
-		return
-	}
-	for cancel := range r.questions.Range {
-		(*cancel.(*context.CancelFunc))()
-	}
 }
 
 // waitUntilCaughtUp runs at the start. It calls setReady when this member has everything that was

@@ -31,8 +31,7 @@ func (s *Set) Begin(ctx context.Context, leader uint64) (_ context.Context, end 
 	c := &call{leader, cancel}
 	s.running.Store(c, nil)
 
-	// NoteLeader may have run since the caller has chosen leader.
-	if now := s.Leader(); now != 0 && now != leader {
+	if s.isReplaced(c) { // NoteLeader may have run since the caller has chosen leader
 		cancel()
 	}
 	return ctx, func() {
@@ -41,8 +40,14 @@ func (s *Set) Begin(ctx context.Context, leader uint64) (_ context.Context, end 
 	}
 }
 
-// NoteLeader ends the calls to all other members.
-func (s *Set) NoteLeader(leader uint64) { s.endIf(func(c *call) bool { return c.leader != leader }) }
+// isReplaced reports whether another member leads than the one that was called.
+func (s *Set) isReplaced(c *call) bool {
+	leader := s.Leader()
+	return leader != 0 && leader != c.leader
+}
+
+// NoteLeader is called when there is a new leader. It ends the calls to all other members.
+func (s *Set) NoteLeader() { s.endIf(s.isReplaced) }
 
 // NoteSilence ends the calls to a member.
 func (s *Set) NoteSilence(member uint64) { s.endIf(func(c *call) bool { return c.leader == member }) }

@@ -80,7 +80,7 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "no barrier after lost entries", File: "raftfsm/lostentries.go",
-		Old: "err := n.cfg.forward(n.ctx, leader, term, ",
+		Old: "err := n.forward(n.ctx, leader, term, ",
 		New: "err := func(uint64, []byte) error { return nil }(term, ",
 	},
 }

@@ -1,0 +1,50 @@
+package leadercall
+
+import (
+	"context"
+	"testing"
+)
+
+func TestWhenACallEnds(t *testing.T) {
+	const called, other = 1, 2
+	for _, c := range []struct {
+		name          string
+		before, after uint64 // the leader
+		silent        uint64
+		ends          bool
+	}{
+		{name: "the leader is elected again", before: called, after: called},
+		{name: "there is no leader", before: called, after: 0},
+		{name: "another member is silent", before: called, after: called, silent: other},
+		{name: "another member leads", before: called, after: other, ends: true},
+		{name: "the leader is silent", before: called, after: called, silent: called, ends: true},
+		{name: "the notice came before the call", before: other, after: 0, ends: true},
+	} {
+		leader := c.before
+		s := &Set{Leader: func() uint64 { return leader }}
+		ctx, end := s.Begin(context.Background(), called)
+
+		leader = c.after
+		s.NoteLeader()
+		s.NoteSilence(c.silent)
+		if ends := ctx.Err() != nil; ends != c.ends {
+			t.Errorf("%s: the call has ended: %t, want %t", c.name, ends, c.ends)
+		}
+
+		end()
+		for range s.running.Range {
+			t.Errorf("%s: the call is kept after its end", c.name)
+		}
+	}
+}
+
+func TestOnlyTheNewestTermIsGuarded(t *testing.T) {
+	s := new(Set)
+	s.NoteGuarded(5)
+	s.NoteGuarded(3) // from a deposed leader
+	for term, want := range map[uint64]bool{4: false, 5: true, 6: false} {
+		if got := s.IsGuarded(term); got != want {
+			t.Errorf("term %d: got %t, want %t", term, got, want)
+		}
+	}
+}
