@@ -111,14 +111,17 @@ func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) 
 	binary.BigEndian.PutUint64(msg, term)
 	msg = append(msg, entry...)
 
-	errText, err := l.peers.port.CallDirect(ctx, leader, msg)
-	switch {
-	case errors.Is(err, peer.ErrNotSent):
-		return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(msg), new(emptypb.Empty))
-	case len(errText) > 0:
-		return fromWire(status.Error(codes.Aborted, string(errText)))
+	// A pause of the link may end a direct call, and only a leader that guards its log can get the entry again.
+	if n := l.self.node.Load(); n != nil && leadercall.Of(n).IsGuarded(term) {
+		errText, err := l.peers.port.CallDirect(ctx, leader, msg)
+		if len(errText) > 0 {
+			return fromWire(status.Error(codes.Aborted, string(errText)))
+		}
+		if !errors.Is(err, peer.ErrNotSent) {
+			return err
+		}
 	}
-	return err
+	return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(msg), new(emptypb.Empty))
 }
 
 // ReadIndex implements raftfsm.Peers.

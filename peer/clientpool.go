@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
+
+	"limpet/peer/internal/direct"
 )
 
 // clientPool keeps one gRPC client for each member that is called.
@@ -28,9 +30,9 @@ type memberConn struct {
 	calls      int  // calls that have not ended; guarded by clientPool.mu
 	noNewCalls bool // close conn when calls is 0; guarded by clientPool.mu
 
-	newest         atomic.Pointer[conn]       // the last connection that gRPC has got
-	direct         atomic.Pointer[directConn] // nil if there is none
-	directDialedAt time.Time                  // guarded by Port.mu
+	newest         atomic.Pointer[conn]          // the last connection that gRPC has got
+	direct         atomic.Pointer[direct.Client] // nil if there is none
+	directDialedAt time.Time                     // guarded by Port.mu
 }
 
 func (k *memberConn) close() {
@@ -45,7 +47,7 @@ func (k *memberConn) closeDirect() {
 }
 
 // setDirect gives k a direct connection, unless k is retired.
-func (p *clientPool) setDirect(k *memberConn, d *directConn) bool {
+func (p *clientPool) setDirect(k *memberConn, d *direct.Client) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !k.noNewCalls {
@@ -90,7 +92,8 @@ func (p *clientPool) release(k *memberConn) {
 	last := k.noNewCalls && k.calls == 0
 	p.mu.Unlock()
 	if last {
-		k.close()
+		// Owner: the port, whose Close ends it. On a silent connection, gRPC may wait seconds to send its last frame.
+		go k.close()
 	}
 }
 
@@ -143,16 +146,4 @@ func (p *clientPool) close() {
 	for _, id := range p.members() {
 		p.interrupt(id)
 	}
-}
-
-// directTo returns the direct connection that new calls to a member use; nil if there is none.
-func (p *clientPool) directTo(id uint64) *directConn {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if k := p.byMember[id]; k != nil {
-		if d := k.direct.Load(); d != nil && !d.HasEnded() {
-			return d
-		}
-	}
-	return nil
 }

@@ -17,7 +17,7 @@ type conn struct {
 	set      *connSet
 	caller   Hello           // if another member calls: its greeting, after it was admitted
 	callee   uint64          // if this member has made the connection: the ID that it called, or 0
-	ownCalls bool            // used for gRPC calls by this member, or its direct connection
+	ownCalls bool            // used for gRPC calls by this member
 	plain    bool            // without TLS, though this member has it
 	addr     string          // where this member has called, after the greeting; lentAddr if it has borrowed
 	ownRaft  bool            // used for raft's calls by this member

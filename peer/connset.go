@@ -32,7 +32,7 @@ type connSet struct {
 func (s *connSet) newConn(raw net.Conn, to uint64, purpose Purpose) *conn {
 	c := &conn{
 		Conn: socket.Wrap(raw), raw: raw, set: s,
-		callee: to, ownCalls: purpose == Call || purpose == directCalls, ownRaft: purpose == Raft,
+		callee: to, ownCalls: purpose == Call, ownRaft: purpose == Raft,
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,16 +17,13 @@ const (
 	pushTime = time.Second
 )
 
-// directConn is a direct connection that this member has made.
-type directConn struct {
-	*direct.Client
-	conn, forGRPC *conn
-}
-
 // CallDirect calls Config.ServeDirect at member id, and returns its answer. Call it only after Connect has succeeded.
 //
 // It needs a direct connection, which is made beside that for gRPC and ends with it. No call waits until it is made.
 // There is none to a member that lends its connections, or to an earlier release.
+//
+// If the answer is overdue, a ping follows the call. If that gets no answer either, the connection is closed, even if
+// the link has only paused. So the caller should be able to repeat its call.
 func (p *Port) CallDirect(ctx context.Context, id uint64, request []byte) ([]byte, error) {
 	k, err := p.clients.acquire(id)
 	if err != nil {
@@ -39,6 +36,10 @@ func (p *Port) CallDirect(ctx context.Context, id uint64, request []byte) ([]byt
 		p.dialDirect(id, k)
 		return nil, ErrNotSent
 	}
+
+	allowance := 2 * p.open.countersOf(id).typicalRoundTrip()
+	overdue := time.AfterFunc(silenceCheck+allowance, func() { d.CloseIfSilent(pingTimeout + allowance) })
+	defer overdue.Stop()
 	return d.Call(ctx, request)
 }
 
@@ -61,7 +62,7 @@ func (p *Port) dialDirect(id uint64, k *memberConn) {
 		}
 		defer func() { _ = c.Close() }()
 
-		d := &directConn{direct.NewClient(c), c, forGRPC}
+		d := direct.NewClient(c)
 		if answer.Direct && p.clients.setDirect(k, d) { // the member may have gone back to an earlier release
 			d.Run(func(message []byte) { p.cfg.OnPush(id, message) })
 		}

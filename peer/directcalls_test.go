@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -125,17 +127,16 @@ func (c *mutableConn) Write(b []byte) (int, error) {
 // TestOneOfTwoConnectionsIsSilent checks that answers on the other connection do not hide that. A call that is only
 // held replaces nothing.
 func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
-	for name, pick := range map[string]func(*memberConn) *conn{
-		"gRPC":    func(k *memberConn) *conn { return k.newest.Load() },
-		"direct":  func(k *memberConn) *conn { return k.direct.Load().conn },
-		"neither": func(*memberConn) *conn { return nil },
-	} {
+	for _, name := range []string{"gRPC", "direct", "neither"} {
 		t.Run(name, simulated(func(t *testing.T, w *network) {
 			var muted atomic.Pointer[conn]
 			p := newDirectPair(t, w, func(c *Config) { c.Machine = mutingDialer{c.Machine, &muted} })
-			k, _ := p.a.clients.acquire(0xb)
-			muted.Store(pick(k))
-			p.a.clients.release(k)
+			time.Sleep(directDialPause)
+			p.a.open.each(func(c *conn) {
+				if c.callee != 0 && name == map[bool]string{true: "gRPC", false: "direct"}[c.ownCalls] {
+					muted.Store(c)
+				}
+			})
 
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
@@ -143,6 +144,8 @@ func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
 			var wasSilent atomic.Bool
 			wg.Go(func() { p.a.WatchConnections(ctx, memberWho, func(uint64) { wasSilent.Store(true) }) })
 			end := p.hold()
+			first := make(chan error, 1)
+			wg.Go(func() { first <- p.a.Invoke(ctx, 0xb, memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)) })
 			for wait.Sleep(ctx.Done(), 50*time.Millisecond) {
 				wg.Go(func() { _ = p.a.Invoke(ctx, 0xb, memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)) })
 				if name != "neither" {
@@ -150,9 +153,14 @@ func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
 				}
 			}
 			wg.Wait()
-			_ = end()
 
-			if want := name != "neither"; wasSilent.Load() != want {
+			if err := end(); errors.Is(err, context.Canceled) == (name == "direct") {
+				t.Errorf("the held direct call got %v", err)
+			}
+			if err := <-first; (status.Code(err) == codes.Unavailable) != (name == "gRPC") {
+				t.Errorf("the first call by gRPC got %v", err)
+			}
+			if want := name == "gRPC"; wasSilent.Load() != want {
 				t.Errorf("the member was found silent: %v, want %v", wasSilent.Load(), want)
 			}
 			if _, err := p.a.instance(0xb); err != nil {
@@ -168,7 +176,9 @@ func TestLargeCallIsNoSilence(t *testing.T) {
 	simulate(t, func(t *testing.T, w *network) {
 		var muted atomic.Pointer[conn]
 		p := newDirectPair(t, w, func(c *Config) { c.Machine = mutingDialer{c.Machine, &muted} })
-		muted.Store(p.a.clients.directTo(0xb).forGRPC)
+		k, _ := p.a.clients.acquire(0xb)
+		muted.Store(k.newest.Load())
+		p.a.clients.release(k)
 		end := p.hold()
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)

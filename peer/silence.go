@@ -19,14 +19,12 @@ import (
 //  1. This member has written to another one, and has read nothing from it. It sends a ping, whose answer needs no
 //     disk.
 //  2. If still nothing arrives, the member is silent. Later calls get a new connection, and the ping is repeated there.
-//     Calls that have begun stay on the old one, since a write that is interrupted has no known result.
-//  3. As soon as any new connection is made, the raft connections that are still silent are closed. raft repeats their
-//     calls.
+//     The calls to a leader end, and most are made again (package leadercall).
+//  3. As soon as any new connection is made, those that are still silent are closed.
 //
-// A slow link, a paused one or a busy member delays the new connection, too. So no call is interrupted for these. Only
-// the connections on which this member calls count: the other member applies the rule to its own.
-//
-// If there is a direct connection, both it and the connection for gRPC must answer in steps 1 and 2.
+// A slow link, a paused one or a busy member delays the new connection, too. So no connection is closed for these. Only
+// the connections on which this member calls count: the other member applies the rule to its own. A direct connection
+// takes no part: CallDirect closes it at the first doubt.
 const (
 	// silenceCheck is the time between two checks, and how long an answer may be overdue before step 1.
 	silenceCheck = 250 * time.Millisecond
@@ -50,14 +48,6 @@ func (p *Port) WatchConnections(ctx context.Context, ping string, onSilent func(
 			p.open.closeOvertaken(id)
 
 			member := p.open.countersOf(id)
-			if d := p.clients.directTo(id); d != nil {
-				directDue := d.conn.dueAt.get()
-				grpcDue := d.forGRPC.dueAt.get()
-				if grpcDue > p.open.now()+pingTimeout {
-					continue // a large call may fill the link
-				}
-				since = min(since, cmp.Or(directDue, since), cmp.Or(grpcDue, since))
-			}
 			isOverdue := p.open.now()-since >= silenceCheck+2*member.typicalRoundTrip()
 			if isOverdue && !member.isChecked.Swap(true) {
 				// Owner: this call; ends with the deadlines of its pings, or with ctx.
@@ -79,18 +69,7 @@ func (p *Port) checkSilence(ctx context.Context, id uint64, since time.Duration,
 	isHeardWithin := func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-
-		var wg sync.WaitGroup
-		d := p.clients.directTo(id)
-		if d != nil {
-			wg.Go(func() { d.Ping(ctx) }) // Owner: this call; ends with ctx.
-		}
 		_ = p.Invoke(ctx, id, ping, new(emptypb.Empty), new(emptypb.Empty)) // any other answer counts, too
-		wg.Wait()
-
-		if d != nil {
-			return min(d.conn.readAt.get(), d.forGRPC.readAt.get()) >= began
-		}
 		return member.heardAt.get() >= began
 	}
 
@@ -145,7 +124,7 @@ func (c *conn) path() string {
 func (s *connSet) closeOvertaken(id uint64) {
 	var overtaken []*conn
 	s.each(func(c *conn) {
-		if c.callee == id && c.ownRaft && c.counters != nil && c.isOvertaken() {
+		if c.callee == id && c.isWatched() && c.isOvertaken() {
 			overtaken = append(overtaken, c)
 		}
 	})
@@ -174,7 +153,7 @@ func (c *conn) isOvertaken() bool {
 	return isOverdue && newest != nil && *newest != c.path()
 }
 
-// isWatched reports whether this member calls over c, and has exchanged greetings.
+// isWatched reports whether this member uses c for raft or gRPC, and has exchanged greetings.
 func (c *conn) isWatched() bool { return c.counters != nil && (c.ownRaft || c.ownCalls) }
 
 // noteWrite is called before so many bytes are written. The answer is due when all have passed the slowest link.

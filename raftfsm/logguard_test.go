@@ -3,11 +3,13 @@ package raftfsm
 import (
 	"bytes"
 	"context"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
 	"limpet/raftfsm/internal/entry"
@@ -140,4 +142,69 @@ func TestFullQueueDoesNotBlockRaft(t *testing.T) {
 			t.Errorf("got %v in term %d, want no error in term %d", err, leader.Term(), term)
 		}
 	})
+}
+
+func TestRepeatedEntryIsMadeOnce(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, follower := c.leaderAndFollower()
+		before := leader.store.Rev()
+		data := encode(t, entry.Head{Member: 9, Batch: 1}, &pb.PutRequest{Key: []byte("k")})
+
+		var wg sync.WaitGroup
+		for i := range 4 {
+			wg.Go(func() {
+				time.Sleep(time.Duration(i/2) * time.Second) // two in one write of the log, and two later
+				if err := leader.Accept(t.Context(), leader.Term(), data); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+
+		if rev := follower.put("last", ""); rev != before+2 || leader.hash() != follower.hash() {
+			t.Errorf("the entry was made %d times at the follower, and %d at the leader", rev-before-1,
+				leader.store.Rev()-before-1)
+		}
+	})
+}
+
+func TestGuardRemembers(t *testing.T) {
+	const first, restarted = 5<<seriesBits - 2, 9 << seriesBits // the first process soon begins another series
+	g := &logGuard{self: 1}
+	for _, step := range []struct {
+		what                 string
+		term, member, number uint64
+		passes               bool
+	}{
+		{"a new batch", 1, 2, first + 1, true},
+		{"one that it has overtaken", 1, 2, first, true},
+		{"the next series", 1, 2, first + 2, true},
+		{"the same number of another member", 1, 3, first, true},
+		{"the next process", 1, 2, restarted, true},
+		{"a copy of the last process", 1, 2, first, false},
+		{"a batch that takes a slot", 1, 2, restarted + rememberedBatches, true},
+		{"a copy whose slot was taken", 1, 2, restarted, false},
+		{"an entry without a batch", 1, 2, 0, true},
+		{"another one", 1, 2, 0, true},
+		{"a batch that is sent again in the next term", 2, 2, first, true},
+	} {
+		if got := g.remember(step.term, entry.Head{Member: step.member, Batch: step.number}); got != step.passes {
+			t.Errorf("%s: got %t, want %t", step.what, got, step.passes)
+		}
+	}
+}
+
+// A member that restarts again and again must neither fill the memory, nor make the leader forget another member.
+func TestGuardIsBounded(t *testing.T) {
+	g := &logGuard{self: 1}
+	steady := entry.Head{Member: 2, Batch: 1}
+	g.remember(1, steady)
+	for start := range uint64(3 * rememberedSeries) {
+		g.remember(1, entry.Head{Member: 3, Batch: start<<seriesBits + 1})
+		if g.remember(1, steady) || len(g.written) > rememberedSeries {
+			t.Fatalf("after %d starts, there are %d series, or a copy has passed", start, len(g.written))
+		}
+	}
 }

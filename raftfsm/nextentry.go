@@ -93,6 +93,9 @@ func (p *proposer) leaderDelayLocked(unapplied int) time.Duration {
 func (p *proposer) followerDelayLocked() time.Duration {
 	size, largest := 0, 0
 	for _, b := range p.pending {
+		if p.nextNumber-b.number >= rememberedBatches && b.mayResend && len(p.retries) == 0 {
+			return checkInterval // the leader would take b for a repeated batch
+		}
 		if b.calls != p.calls {
 			continue
 		}

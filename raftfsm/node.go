@@ -160,7 +160,7 @@ func (n *Node) openAll() error {
 	n.proposer.forward = n.forward
 	n.fsm.snaps, n.fsm.commitMark, n.fsm.announceCommit = snaps, n.commitMark, n.announceCommit
 	n.fetcher = newFetcher(n)
-	n.guard = &logGuard{emptyEntry: n.fsm.emptyEntry}
+	n.guard = &logGuard{self: n.cfg.MemberID, emptyEntry: n.fsm.emptyEntry}
 	n.logs.OnHang(n.cfg.hangTime(), n.onWriteHangs)
 	n.cfg.OnEffects(txn.Effects{Leases: leaseChanges(nil, n.fsm.state.Leases())})
 	n.logs.Hooks = raftlog.Hooks{

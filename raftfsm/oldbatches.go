@@ -74,6 +74,7 @@ func (p *proposer) checkLocked() (late, unsent []*proposal) {
 		if age >= p.timeout {
 			late = append(late, b.proposals...)
 			b.proposals = nil
+			p.mustSearch = true // for the end of its call
 		}
 	}
 	p.retries = slices.DeleteFunc(p.retries, func(b *batch) bool {

@@ -90,14 +90,6 @@ type route struct {
 	isGuarded bool
 }
 
-// leaderCalls counts the entries that are on their way to the leader of a term, over one connection.
-type leaderCalls struct {
-	term      uint64
-	leader    uint64 // 0 until an entry is sent
-	forwarded int    // without those in heldThere
-	heldThere int    // the leader may be holding these
-}
-
 // proposer puts proposals into entries. While one entry is written to the log, new proposals wait
 // in the queue; then the next entry carries all of them. If nothing is being written, a proposal is
 // sent at once, on its own goroutine, unless a rule delays it (nextentry.go).
@@ -367,68 +359,6 @@ func (p *proposer) giveToRaft(group uint64, own *batch, others []*acceptedEntry)
 		own.future = future
 		p.mu.Unlock()
 	}
-}
-
-// forwardLocked starts to send batches to the leader, if one is known.
-//
-// Batches that the leader may hold do not count as calls, or other writes would wait behind them. The
-// leader ends the holding when it has maxAcceptedEntries, so further ones can count again.
-func (p *proposer) forwardLocked(to route) {
-	p.refuseLeaderOnlyLocked()
-	if p.calls == nil || p.calls.term != to.term {
-		p.calls = &leaderCalls{term: to.term}
-	}
-	for to.leader != 0 && len(p.retries)+len(p.queue) > 0 {
-		if delay := p.followerDelayLocked(); delay > 0 {
-			p.checkInLocked(delay)
-			break
-		}
-
-		b, count := p.nextBatchLocked(), &p.calls.forwarded
-		b.term, p.sentAt = to.term, time.Now()
-		b.hold = slices.MinFunc(b.proposals, func(a, b *proposal) int { return cmp.Compare(a.hold, b.hold) }).hold
-		if b.hold > 0 && p.calls.heldThere < maxAcceptedEntries {
-			count = &p.calls.heldThere
-		}
-		*count++
-		ctx, cancel := context.WithCancel(p.ctx)
-		p.calls.leader = to.leader
-		b.calls, b.cancelCall = p.calls, cancel
-		b.mayResend = to.isGuarded
-		p.pending[b.number] = b
-		p.planCheckLocked(b)
-		// Owner: the proposer; ends with the leader's answer or the call's deadline.
-		p.wg.Go(func() { p.forwardBatch(ctx, to, b, count) })
-	}
-	p.sendPlanned = p.calls.forwarded >= p.maxCallsLocked()
-	if p.waitingLocked() > 0 {
-		p.checkInLocked(checkInterval)
-	}
-}
-
-// forgetCallsTo lets new entries go to a leader although the calls that are on their way to it have not returned.
-func (p *proposer) forgetCallsTo(leader uint64) {
-	p.mu.Lock()
-	if p.calls != nil && p.calls.leader == leader {
-		p.calls = nil
-	}
-	p.sendAndUnlock()
-}
-
-// forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
-func (p *proposer) forwardBatch(ctx context.Context, to route, b *batch, count *int) {
-	err := p.forward(ctx, to.leader, to.term, b.entry)
-	p.mu.Lock()
-	b.cancelCall()
-	*count--
-	b.calls = nil
-	if errors.Is(err, ErrNotLeader) {
-		p.pausedUntil = time.Now().Add(refusalPause)
-		p.retryLocked(b)
-	}
-	// After any other error it is unknown whether the entry will be committed. That ends when the FSM applies the entry
-	// or one of a newer term, or after the timeout.
-	p.sendAndUnlock()
 }
 
 // refuseLeaderOnlyLocked refuses the proposals with leaderOnly that are in the queue.

@@ -260,7 +260,7 @@ func TestEntryOfEarlierProcess(t *testing.T) {
 	head := entry.Head{Member: f.proposer.member, Batch: number, Time: 1}
 	old, own := encode(t, head, put("old")), encode(t, head, put("own"))
 	waiting := &proposal{cmd: put("own"), waiter: make(resultChan, 1)}
-	f.proposer.pending[number] = &batch{number: number, proposals: []*proposal{waiting}, entry: own, created: time.Now()}
+	f.proposer.pending[number] = &batch{number: number, proposals: []*proposal{waiting}, entry: own, term: 1}
 	has := func(key string) bool {
 		kv, err := f.store.View().Get(key)
 		if err != nil {

@@ -162,3 +162,66 @@ func TestWriteInAnImageIsNotSentAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestCallWithAnUnknownResult(t *testing.T) {
+	errBroken := errors.New("the connection broke")
+	for _, c := range []struct {
+		name      string
+		isGuarded bool
+		answers   []error // of the first leader
+		want      error
+		calls     []uint64
+	}{
+		{"it is repeated until it is committed", true, []error{errBroken, errBroken, nil}, nil, []uint64{1, 1, 1, 2}},
+		{"an earlier release gets it once", false, []error{errBroken}, ErrLeaderChanged, []uint64{1}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			testtime.Simulate(t, func(t *testing.T) {
+				var calls atomic.Int32
+				p := newChangingLeaders(t, c.isGuarded, func(context.Context) error { return c.answers[calls.Add(1)-1] })
+				_, done := p.write()
+				time.Sleep(time.Second)
+				p.applyNextTerm()
+				p.wantOutcome(done, c.want, c.calls...)
+			})
+		})
+	}
+}
+
+// The first copy may be in the log, although the leader refuses the second one.
+func TestRefusedRepeatStaysInItsTerm(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		var wasCalled atomic.Bool
+		p := newChangingLeaders(t, true, func(context.Context) error {
+			if wasCalled.Swap(true) {
+				return ErrNotLeader
+			}
+			return context.Canceled
+		})
+		p.write()
+		p.term.Store(2)
+		time.Sleep(time.Second)
+
+		p.callsMu.Lock()
+		defer p.callsMu.Unlock()
+		if slices.Contains(p.called, 2) {
+			t.Error("the batch went to the next leader before an entry of its term was applied")
+		}
+	})
+}
+
+func TestBatchIsNotOvertakenByMoreThanTheLeaderRemembers(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		p := newChangingLeaders(t, true, func(context.Context) error { return nil })
+		first := p.nextNumber
+		for range rememberedBatches + 10 {
+			p.write()
+		}
+
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if sent := p.nextNumber - first; sent != rememberedBatches {
+			t.Errorf("%d batches were sent while the first one was pending, want %d", sent, rememberedBatches)
+		}
+	})
+}

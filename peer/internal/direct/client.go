@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"limpet/internal/wait"
 )
@@ -18,8 +20,9 @@ var (
 
 // Client makes calls over a connection. All methods may be called concurrently.
 type Client struct {
-	out   frameWriter
-	ended chan struct{} // closed when nothing more is read
+	out      frameWriter
+	ended    chan struct{} // closed when nothing more is read
+	received atomic.Uint32 // number of frames
 
 	mu     sync.Mutex // guards the fields below
 	newest uint32     // number of the newest call
@@ -46,12 +49,15 @@ func (c *Client) Run(onPush func([]byte)) {
 	r := bufio.NewReader(c.out.conn)
 	for {
 		f, err := readFrame(r)
-		switch {
-		case err != nil:
+		if err != nil {
 			return
-		case f.kind == kindPush:
+		}
+
+		c.received.Add(1)
+		switch f.kind {
+		case kindPush:
 			onPush(f.data)
-		case f.kind == kindAnswer:
+		case kindAnswer:
 			c.answer(f)
 		}
 	}
@@ -79,8 +85,16 @@ func (c *Client) Call(ctx context.Context, request []byte) ([]byte, error) {
 	return c.exchange(ctx, kindCall, request, headBytes+len(request))
 }
 
-// Ping returns when the server has answered, which needs no handler, or when ctx or the connection has ended.
-func (c *Client) Ping(ctx context.Context) { _, _ = c.exchange(ctx, kindCancel, nil, 0) }
+// CloseIfSilent sends a ping, whose answer needs no handler. It closes the connection if nothing arrives in time.
+func (c *Client) CloseIfSilent(timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	before := c.received.Load()
+	if _, err := c.exchange(ctx, kindCancel, nil, 0); err != nil && c.received.Load() == before {
+		c.Close()
+	}
+}
 
 // exchange sends a frame with a new number, if there is room for so many bytes, and returns its answer.
 func (c *Client) exchange(ctx context.Context, kind byte, request []byte, bytes int) ([]byte, error) {

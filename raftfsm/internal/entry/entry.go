@@ -148,11 +148,17 @@ func DecodeHead(b []byte) (h Head, rest []byte, err error) {
 	default:
 		return h, nil, fmt.Errorf("%w: format %d", ErrMalformed, b[0])
 	}
-	h.Format = b[0]
-	h.Member = binary.BigEndian.Uint64(b[1:])
-	h.Batch = binary.BigEndian.Uint64(b[9:])
-	h.Time = int64(binary.BigEndian.Uint64(b[17:]))
-	return h, rest, nil
+	return HeadOf(b), rest, nil
+}
+
+// HeadOf returns the head of an entry that is known to be well-formed.
+func HeadOf(b []byte) Head {
+	return Head{
+		Format: b[0],
+		Member: binary.BigEndian.Uint64(b[1:]),
+		Batch:  binary.BigEndian.Uint64(b[9:]),
+		Time:   int64(binary.BigEndian.Uint64(b[17:])),
+	}
 }
 
 // AppendCommand adds a command that txn has encoded.
