@@ -184,14 +184,9 @@ func (s reconfig) isCutOff(ctx context.Context) bool {
 	if s.cfg.RelaxedReconfig {
 		return false
 	}
-	patience, cancel := context.WithTimeout(ctx, maxMissingLeader*s.cfg.ElectionTimeout)
-	defer cancel()
-	for s.cfg.Node.Leader() == 0 {
-		if !wait.Sleep(patience.Done(), retryInterval) {
-			return ctx.Err() == nil
-		}
-	}
-	return false
+
+	s.awaitLeader(ctx)
+	return s.cfg.Node.Leader() == 0 && ctx.Err() == nil
 }
 
 // wireMembers shows a witness as a learner without client URLs, so that clients do not call it.

@@ -17,7 +17,7 @@ import (
 )
 
 // maxMissingLeader is for how many election timeouts in a row this member must have had no leader before it
-// ends streams that require one. Opening them again costs more than waiting.
+// ends or refuses calls that require one. Making them again costs more than waiting.
 const maxMissingLeader = 3
 
 // UnaryInterceptor checks the metadata of etcd's clients, and logs slow requests.
@@ -55,12 +55,27 @@ func learnersAccept(req any) bool {
 // missing. requireLeader is true if the client wants an error when there is no leader.
 func (s *member) admitArrival(ctx context.Context, kind string, needsVoter bool) (requireLeader bool, err error) {
 	a, version := readMetadata(ctx, needsVoter)
+	if a.requireLeader {
+		s.awaitLeader(ctx)
+	}
 	err = s.admit(a)
+
 	counts := err == nil || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 	if counts && s.cfg.Metrics != nil {
 		s.cfg.Metrics.requestCounter(kind, version).Inc()
 	}
 	return a.requireLeader, err
+}
+
+// awaitLeader returns when there is a leader, or when ctx ends. It gives up when open streams that require a leader
+// are ended. So a member that has been cut off for a while does not wait at all.
+func (s *member) awaitLeader(ctx context.Context) {
+	latest := time.Now().Add(maxMissingLeader * s.cfg.ElectionTimeout) // Streams.Run ends before the last calls
+	for s.cfg.Node.Leader() == 0 && s.missingLeader.Load() < maxMissingLeader {
+		if time.Now().After(latest) || !wait.Sleep(ctx.Done(), retryInterval) {
+			return
+		}
+	}
 }
 
 // Streams has the open streams, and unary calls that last as long. It ends them when the server stops. It
@@ -160,16 +175,15 @@ func (s *streamWithContext) Context() context.Context { return s.ctx }
 
 // Run checks once per election timeout whether streams must end, until ctx ends.
 func (t *Streams) Run(ctx context.Context) {
-	missing := 0
 	for wait.Tick(ctx.Done(), t.s.cfg.ElectionTimeout) {
 		if t.s.cfg.Node.IsLeftBehind() {
 			t.end(errLeftBehind, func(o *openStream) bool { return o.needsEvents })
 		}
 		if t.s.cfg.Node.Leader() != 0 {
-			missing = 0
+			t.s.missingLeader.Store(0)
 			continue
 		}
-		if missing++; missing >= maxMissingLeader {
+		if t.s.missingLeader.Add(1) >= maxMissingLeader {
 			t.end(rpctypes.ErrGRPCNoLeader, func(o *openStream) bool { return o.requireLeader })
 		}
 	}

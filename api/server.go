@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -105,7 +106,10 @@ type Server struct {
 }
 
 // member has what every service needs: response headers, timeouts, linearizable reads and the admission of calls.
-type member struct{ cfg Config }
+type member struct {
+	cfg           Config
+	missingLeader atomic.Int64 // how many checks of Streams.Run in a row have found no leader
+}
 
 // eventMemory has the memory that all streams of the Watch service share.
 type eventMemory struct {
