@@ -124,10 +124,10 @@ func (l *Local) Propose(ctx context.Context, leader, term uint64, entry []byte) 
 	return l.Call(ctx, leader, "Propose", wrapperspb.Bytes(msg), new(emptypb.Empty))
 }
 
-// ReadIndex implements raftfsm.Peers.
+// ReadIndex implements raftfsm.Peers. The request is the asker's term. Up to v0.8.0 it is empty, and is ignored.
 func (l *Local) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
 	resp := new(wrapperspb.UInt64Value)
-	err := l.Call(ctx, leader, "ReadIndex", new(emptypb.Empty), resp)
+	err := l.Call(ctx, leader, "ReadIndex", wrapperspb.UInt64(leadercall.AskerOf(ctx).Term), resp)
 	return resp.Value, err
 }
 

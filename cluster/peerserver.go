@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"limpet/internal/member/leadercall"
 	"limpet/peer"
 	"limpet/raftfsm"
 )
@@ -49,12 +50,14 @@ func (l *Local) ReceivePush(member uint64, message []byte) {
 	}
 }
 
-func (s *peerServer) serveReadIndex(ctx context.Context, _ *emptypb.Empty) (*wrapperspb.UInt64Value, error) {
+func (s *peerServer) serveReadIndex(ctx context.Context, r *wrapperspb.UInt64Value) (*wrapperspb.UInt64Value, error) {
 	n := s.self.node.Load()
 	if n == nil {
 		return nil, toWire(raftfsm.ErrNotLeader)
 	}
-	index, err := n.ConfirmedIndex(ctx)
+
+	caller, _ := peer.FromContext(ctx) // without a greeting, the ID is that of no voter
+	index, err := n.ConfirmedIndex(leadercall.WithAsker(ctx, leadercall.Asker{ID: caller.ID, Term: r.Value}))
 	return wrapperspb.UInt64(index), toWire(err)
 }
 

@@ -8,11 +8,13 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/member/leadercall"
 	"limpet/internal/testbed/sim"
 )
 
@@ -52,6 +54,7 @@ type (
 		Method       string
 		Leader, Term uint64
 		Entry        []byte
+		Asker        leadercall.Asker
 	}
 	peersResponse struct {
 		Index   uint64
@@ -70,7 +73,9 @@ func (p simPeers) Propose(ctx context.Context, leader, term uint64, data []byte)
 }
 
 func (p simPeers) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
-	resp, err := p.call(ctx, leader, peersRequest{Method: "ReadIndex"})
+	asker := leadercall.AskerOf(ctx)
+	asker.ID = uint64(netip.MustParseAddr(p.host.IP()).As4()[3]) // see ipOf
+	resp, err := p.call(ctx, leader, peersRequest{Method: "ReadIndex", Asker: asker})
 	return resp.Index, err
 }
 
@@ -142,7 +147,7 @@ func answerPeer(ctx context.Context, n *Node, req peersRequest) (resp peersRespo
 	case "Propose":
 		err = n.Accept(ctx, req.Term, req.Entry)
 	case "ReadIndex":
-		resp.Index, err = n.ConfirmedIndex(n.ctx)
+		resp.Index, err = n.ConfirmedIndex(leadercall.WithAsker(n.ctx, req.Asker))
 	case "Fetch":
 		resp.Fetched, err = n.ServeFetch(n.ctx, req.Entry)
 	case "LeaderContact":

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/member/leadercall"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/entry"
 	"limpet/raftfsm/internal/logdir"
@@ -85,6 +86,11 @@ func (h *historyCheck) askReadIndex(ctx context.Context) (uint64, error) {
 	to := n.role.route()
 	if to.leader == 0 {
 		return 0, ErrNoLeader
+	}
+
+	// A member that goes on beside its raft is part of no quorum.
+	if n.role.isFollower(to.term) && !n.logs.WriteHangs() {
+		ctx = leadercall.WithAsker(ctx, leadercall.Asker{Term: to.term})
 	}
 
 	committed := h.committed() // before the call, so Raft guarantees an index that is not below it

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/member/leadercall"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/transport"
@@ -167,7 +168,15 @@ func (n *Node) ConfirmedIndex(ctx context.Context) (uint64, error) {
 	// An entry of this term is applied, so the commit index is that of the cluster (Raft thesis,
 	// 6.4). Entries that no FSM applies, such as the empty one of a new term, are below it.
 	index := n.raft.CommitIndex()
-	if n.transport.Confirm(ctx, n.reader.newCheck(term)) != nil || n.raft.CurrentTerm() != term {
+
+	// The question of a voter proves what its answer to a heartbeat would: it was in this term after the read began.
+	check, asker := n.reader.newCheck(term), leadercall.AskerOf(ctx)
+	if i := slices.Index(check.Voters, serverID(asker.ID)); i >= 0 && asker.Term == term {
+		check.Voters = slices.Delete(check.Voters, i, i+1)
+		check.Needed--
+	}
+
+	if n.transport.Confirm(ctx, check) != nil || n.raft.CurrentTerm() != term {
 		return 0, ErrLeaderChanged
 	}
 	return index, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/internal/member/leadercall"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 	"limpet/txn"
@@ -153,5 +155,71 @@ func TestSoleVoterReadsWhatAnotherMemberHasAcknowledged(t *testing.T) {
 		synctest.Wait()
 		leader.wantValue("k", "just before its removal")
 		testtime.Until(t, "local reads", leader.ReadsLocally)
+	})
+}
+
+// The leader is cut off, so only the question itself can confirm a read.
+func TestWhichAskerConfirmsARead(t *testing.T) {
+	const learner = 9
+	for _, c := range []struct {
+		name     string
+		voters   int
+		change   func(*leadercall.Asker)
+		confirms bool
+	}{
+		{"one of three voters", 3, func(*leadercall.Asker) {}, true},
+		{"one of five voters", 5, func(*leadercall.Asker) {}, false},
+		{"a learner", 3, func(a *leadercall.Asker) { a.ID = learner }, false},
+		{"a voter in a later term", 3, func(a *leadercall.Asker) { a.Term++ }, false},
+		{"an earlier release", 3, func(a *leadercall.Asker) { a.Term = 0 }, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			sim.Run(t, func(t *testing.T, network *sim.Network) {
+				cluster := newCluster(t, network, c.voters, nil)
+				leader, follower := cluster.leaderAndFollower()
+				if err := leader.AddServer(learner, false); err != nil {
+					t.Fatal(err)
+				}
+				asker := leadercall.Asker{ID: follower.id, Term: leader.Term()}
+				c.change(&asker)
+
+				cluster.isolate(leader.id)
+				if _, err := leader.ConfirmedIndex(leadercall.WithAsker(t.Context(), asker)); (err == nil) != c.confirms {
+					t.Errorf("got %v, want a confirmation: %t", err, c.confirms)
+				}
+			})
+		})
+	}
+}
+
+// askerRecorder has the term of the newest question for a read.
+type askerRecorder struct {
+	Peers
+	term *atomic.Uint64
+}
+
+func (r askerRecorder) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
+	r.term.Store(leadercall.AskerOf(ctx).Term)
+	return r.Peers.ReadIndex(ctx, leader)
+}
+
+func TestAskerWhoseDiskHangsConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var term atomic.Uint64
+		c := newCluster(t, network, 3, func(cfg *Config) { cfg.Peers = askerRecorder{cfg.Peers, &term} })
+		leader, follower := c.leaderAndFollower()
+		wantTerm := func(want uint64) {
+			t.Helper()
+			if err := follower.ReadIndex(t.Context()); err != nil || term.Load() != want {
+				t.Errorf("got %v, and a question with term %d; want %d", err, term.Load(), want)
+			}
+		}
+		wantTerm(leader.Term())
+
+		follower.host.StallDisk(5 * time.Second)
+		follower.put("k", "fetched")
+		wantTerm(0)
 	})
 }

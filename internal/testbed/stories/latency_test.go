@@ -130,7 +130,7 @@ func TestWaitsOfARequest(t *testing.T) {
 		{"one client far from the followers", clientLoad{3, ssd, apart, "leader", 1, 0, false}, 1.1, 1.1},
 		{"random writes far from the followers", clientLoad{3, ssd, apart, "leader", 0, apart / 4, false}, 1.1, 1.1},
 		{"clients far from the leader", clientLoad{3, ssd, apart, "follower", 8, 0, false}, 2.2, 1.1},
-		{"reads far from the leader", clientLoad{3, ssd, apart, "follower", 0, apart, true}, 2.3, 0.1},
+		{"reads far from the leader", clientLoad{3, ssd, apart, "follower", 0, apart, true}, 1.3, 0.1},
 		{"clients on distant cards", clientLoad{3, card, apart, "leader", 8, 0, false}, 1.15, 0.15},
 		// A card takes one call at a time, which has the writes of seven mean pauses.
 		{"random writes on distant cards", clientLoad{3, card, apart, "leader", 0, apart / 4, false}, 2.3, 0.2},

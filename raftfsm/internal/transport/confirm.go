@@ -82,6 +82,10 @@ func (t *Transport) ConfirmBy(
 // Confirm returns nil when enough voters have answered heartbeats that were sent after the call. It
 // returns an error when ctx ends, or when this member does not lead any more.
 func (t *Transport) Confirm(ctx context.Context, check LeaderCheck) error {
+	if check.Needed <= 0 {
+		return nil
+	}
+
 	c := t.confirmer
 	defer context.AfterFunc(ctx, c.wakeWaiting)()
 	c.mu.Lock()
