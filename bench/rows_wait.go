@@ -128,12 +128,18 @@ func tripsRow() *row {
 	inTrips := func(id, title string, limit float64, load waitLoad) waitCase {
 		return waitCase{metric{id: id, title: title, unit: "round trips", limit: limit}, load, medianIn(waitRoundTrip)}
 	}
+	// Of three voters, a follower and the leader are a quorum. So a read there needs only the question to the leader.
+	reads := waitLoad{readsAtRandom: true, at: atFollower}
+	meanRead := inTrips("readmean", "mean of linearizable reads at a follower", 1, reads)
+	meanRead.figure = meanIn(waitRoundTrip)
+
 	cases := []waitCase{
 		inTrips("leader1", "write of 1 client at the leader", 1, waitLoad{writers: 1, at: atLeader}),
 		inTrips("leader16", "write of 16 clients at the leader", 1, waitLoad{writers: 16, at: atLeader}),
 		inTrips("follower1", "write of 1 client at a follower", 2, waitLoad{writers: 1, at: atFollower}),
 		inTrips("follower16", "write of 16 clients at a follower", 2, waitLoad{writers: 16, at: atFollower}),
-		inTrips("read", "linearizable read at a follower", 2, waitLoad{readsAtRandom: true, at: atFollower}),
+		inTrips("read", "linearizable read at a follower", 1, reads),
+		meanRead,
 	}
 
 	r := waitRow("trips", threeMembers, together, func(ctx context.Context, w *waitRound) (_ sample, err error) {
