@@ -47,6 +47,14 @@ func (c config) cardData(bytes int) int {
 	return bytes
 }
 
+// shortened returns d, or a fifth of it with -quick.
+func (c config) shortened(d time.Duration) time.Duration {
+	if c.quick {
+		return d / 5
+	}
+	return d
+}
+
 // wholeRowFlags are the flags that may be given with -write, since they leave nothing out of a row.
 var wholeRowFlags = []string{"write", "rows", "out", "bin", "work", "logs", "rounds", "duration"}
 
@@ -109,7 +117,7 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")
 	f.StringVar(&c.profileDir, "profile", "",
 		"save profiles of limpet and etcd, first round of each row, into this `folder`")
-	f.StringVar(&c.logDir, "logs", "", "keep the members' logs of the group network in this `folder`")
+	f.StringVar(&c.logDir, "logs", "", "keep the members' logs of the groups network and failover in this `folder`")
 	f.StringVar(&c.workDir, "work", "", "`folder` on the disk to measure (default: a temporary one)")
 	f.StringVar(&c.binDir, "bin", "", "`folder` that keeps the built programs (default: a temporary one)")
 	f.StringVar(&c.dataDir, "data", "",

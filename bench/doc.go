@@ -17,7 +17,7 @@
 //   - trace: the recorded requests of a Kubernetes API server, which the rows idle, rollout and captrace replay
 //
 // The three members of a cluster share the cores and the disk. They also share the loopback interface, except in the
-// group network. What members on machines of their own would do is not measured.
+// groups network and failover. What members on machines of their own would do is not measured.
 //
 // Invariants:
 //

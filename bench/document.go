@@ -123,6 +123,13 @@ Three members are in network namespaces, with default timeouts. Each host writes
 has the method. A column "release" is the earlier limpet that the [run](#runs) names. **No real Wi-Fi was measured.**
 `
 
+const failoverNote = `
+Three members are in network namespaces, with default timeouts. A round trip takes 16 ms, unless the row says otherwise.
+On each host, etcd's client puts and gets 20 times a second, renews a lease, and watches with require-leader. The figures
+count the hosts that stay up. [README.md](README.md#what-clients-notice-of-a-failover) has the method.
+A column "release" is the earlier limpet that the [run](#runs) names.
+`
+
 const waitNote = `
 On a card or a VPN, a request mostly waits. The limit is the number of round trips or syncs that every store must wait
 for. Figures are medians, unless the row says otherwise. [README.md](README.md#round-trips-and-syncs) has the method.
@@ -237,6 +244,7 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addGroup("Three members", "x3")
 	d.addSlowGroup()
 	d.addWithRelease("network", "A poor network", networkNote, "Medians and further costs")
+	d.addWithRelease("failover", "What clients notice of a failover", failoverNote, "Further costs")
 	d.addWithRelease("wait", "Round trips and syncs", waitNote, "Syncs and further costs")
 	d.addWithRelease("large", "A large cluster", largeNote, "Further costs")
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))

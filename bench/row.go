@@ -45,6 +45,7 @@ type row struct {
 	hasAPIServer bool // so the store requires client certificates
 	allSlow      bool // it measures the availability of a cluster whose disks are all slow
 	countsWaits  bool // it compares latencies with the round trips and syncs that they must include
+	isFailover   bool // it counts the errors of clients while a member on a network fails or restarts
 
 	// batch is the same for rows that need a quiet machine, but mostly wait. They run at the same time.
 	batch string
@@ -64,7 +65,7 @@ func (r *row) addCosts(setup string, metrics ...metric) {
 func (r *row) isOnNetwork() bool { return r.batch == "network" }
 
 // isSlowed reports whether the row makes the disks or the network slower than they are.
-func (r *row) isSlowed() bool { return r.onCard || r.isOnNetwork() || r.countsWaits }
+func (r *row) isSlowed() bool { return r.onCard || r.isOnNetwork() || r.countsWaits || r.isFailover }
 
 // neededSides returns the sides that the row compares.
 func (r *row) neededSides() []string {
@@ -77,7 +78,8 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), networkRows(), waitRows(), []*row{largeRow(), restoreRow()}, seriesRows())
+		syncRows(), pullRows(), networkRows(), failoverRows(), waitRows(),
+		[]*row{largeRow(), restoreRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.
@@ -132,7 +134,8 @@ var rowGroups = map[string]func(*row) bool{
 	"x3":     func(r *row) bool { return r.members == threeMembers && !r.isSlowed() && !r.hasAPIServer },
 	"wait":   func(r *row) bool { return r.countsWaits },
 
-	"network": (*row).isOnNetwork,
+	"network":  (*row).isOnNetwork,
+	"failover": func(r *row) bool { return r.isFailover },
 }
 
 // selectRows returns the rows that a comma-separated list of rows and groups names. An empty list means all.

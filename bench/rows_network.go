@@ -110,14 +110,6 @@ func (n networkSetup) measureRound(ctx context.Context, b *bench, r *row, s *sid
 // set records the figure of the row's metric id.
 func (m *networkRound) set(id string, value float64) { m.got[m.row.name+"."+id] = value }
 
-// shortened returns d, or a fifth of it with -quick.
-func (m *networkRound) shortened(d time.Duration) time.Duration {
-	if m.bench.config.quick {
-		return d / 5
-	}
-	return d
-}
-
 // windowMetrics are the figures of measureWindow.
 var windowMetrics = []metric{
 	{id: "terms", title: "new terms", unit: "1"},
@@ -130,7 +122,7 @@ var windowMetrics = []metric{
 // measureWindow measures the writes of all hosts for networkWindow, and then ends them.
 func (m *networkRound) measureWindow(ctx context.Context) error {
 	began := time.Now()
-	if err := sleep(ctx, m.shortened(networkWindow)); err != nil {
+	if err := sleep(ctx, m.bench.config.shortened(networkWindow)); err != nil {
 		return err
 	}
 	ended := time.Now()
@@ -305,7 +297,7 @@ func measurePrefixEnd(ctx context.Context, m *networkRound) error {
 	if err != nil {
 		return err
 	}
-	if err := sleep(ctx, m.shortened(oldPrefixWindow)); err != nil {
+	if err := sleep(ctx, m.bench.config.shortened(oldPrefixWindow)); err != nil {
 		return err
 	}
 
@@ -327,14 +319,14 @@ func poorLeaderRow(name, title string, quality poorlink.Quality) *row {
 	measure := func(ctx context.Context, m *networkRound) error {
 		m.linksOf(m.members[0]).Set(quality)
 		began := time.Now()
-		led, err := timeAsLeader(ctx, m.members[0], m.shortened(networkWindow))
+		led, err := timeAsLeader(ctx, m.members[0], m.bench.config.shortened(networkWindow))
 		if err != nil {
 			return err
 		}
 
 		puts := m.writes.finish()
 		onLAN := puts.at(m.members[1:]...)
-		late := onLAN.sentAfter(began.Add(m.shortened(handOverTime)))
+		late := onLAN.sentAfter(began.Add(m.bench.config.shortened(handOverTime)))
 		m.set("p50", millis(late.latency(50)))
 		m.set("p99", millis(late.latency(99)))
 		m.set("led", led.Seconds())

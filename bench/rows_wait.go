@@ -32,10 +32,19 @@ type schedule func(*bench, context.Context, *row, roundMeasurement) error
 
 var inTurn, together schedule = (*bench).runRounds, (*bench).runRoundsTogether
 
-// waitRow returns a row of the group wait. measure gets a directory in memory for the data of the members.
-func waitRow(name string, members int, run schedule, measure func(context.Context, *waitRound) (sample, error)) *row {
+// waitMeasurement measures one round on one side.
+type waitMeasurement func(context.Context, *waitRound) (sample, error)
+
+// waitRow returns a row of the group wait.
+func waitRow(name string, members int, run schedule, measure waitMeasurement) *row {
 	r := &row{name: name, members: members, sides: sidesWithRelease, rounds: oneRound, countsWaits: true}
-	r.run = func(ctx context.Context, b *bench, r *row) (err error) {
+	r.run = onMemoryDisk(run, measure)
+	return r
+}
+
+// onMemoryDisk returns the function that runs a row. measure gets a directory in memory for the data of the members.
+func onMemoryDisk(run schedule, measure waitMeasurement) func(context.Context, *bench, *row) error {
+	return func(ctx context.Context, b *bench, r *row) (err error) {
 		if !canMount() {
 			b.rec.remark(r.name + ": left out, since it needs root.")
 			return nil
@@ -51,10 +60,9 @@ func waitRow(name string, members int, run schedule, measure func(context.Contex
 			return measure(ctx, &waitRound{bench: b, row: r, side: s, number: round, dir: dir})
 		})
 	}
-	return r
 }
 
-// waitRound is one round of a waitRow on one side.
+// waitRound is one round on one side, of a row that uses onMemoryDisk.
 type waitRound struct {
 	bench  *bench
 	row    *row
