@@ -37,14 +37,6 @@ func (p *proposer) takeAbandonedLocked() (taken []*proposal) {
 	for _, pr := range taken {
 		p.bytes -= pr.size
 	}
-	p.retries = slices.DeleteFunc(p.retries, func(b *batch) bool {
-		before := len(b.proposals)
-		b.proposals = slices.DeleteFunc(b.proposals, take)
-		if len(b.proposals) < before {
-			p.encode(b)
-		}
-		return len(b.proposals) == 0
-	})
 	for number, b := range p.pending {
 		isWanted := slices.ContainsFunc(b.proposals, func(pr *proposal) bool { return !pr.abandoned })
 		if b.cancelCall != nil && !isWanted {

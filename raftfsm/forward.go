@@ -26,7 +26,7 @@ func (p *proposer) forwardLocked(to route) {
 	if p.calls == nil || p.calls.term != to.term {
 		p.calls = &leaderCalls{term: to.term}
 	}
-	for to.leader != 0 && len(p.retries)+len(p.queue) > 0 {
+	for to.leader != 0 && len(p.queue) > 0 {
 		if delay := p.followerDelayLocked(); delay > 0 {
 			p.checkInLocked(delay)
 			break

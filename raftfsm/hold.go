@@ -161,7 +161,7 @@ func (p *proposer) hasUnapplied() bool {
 // holdLeftLocked returns how much longer the leader holds all that waits. It is 0 as soon as one command may wait no
 // longer, so any other write takes the held ones along.
 func (p *proposer) holdLeftLocked() time.Duration {
-	if len(p.retries) > 0 || len(p.queue) >= maxHeldProposals || len(p.accepted) >= maxAcceptedEntries {
+	if len(p.queue) >= maxHeldProposals || len(p.accepted) >= maxAcceptedEntries {
 		return 0
 	}
 	now, left := time.Now(), maxLeaseEndHold

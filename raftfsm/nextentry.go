@@ -93,7 +93,7 @@ func (p *proposer) leaderDelayLocked(unapplied int) time.Duration {
 func (p *proposer) followerDelayLocked() time.Duration {
 	size, largest := 0, 0
 	for _, b := range p.pending {
-		if p.nextNumber-b.number >= rememberedBatches && b.mayResend && len(p.retries) == 0 {
+		if p.nextNumber-b.number >= rememberedBatches && b.mayResend {
 			return checkInterval // the leader would take b for a repeated batch
 		}
 		if b.calls != p.calls {
@@ -109,7 +109,7 @@ func (p *proposer) followerDelayLocked() time.Duration {
 	switch {
 	case p.calls.forwarded >= p.maxCallsLocked(), size >= maxBatchBytes:
 		return checkInterval
-	case size == 0, len(p.retries) > 0:
+	case size == 0:
 	case p.cost.overlaps:
 		spacing = p.cost.spacing(p.calls.forwarded)
 	case len(p.queue) < largest:

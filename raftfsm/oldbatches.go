@@ -25,7 +25,7 @@ func (p *proposer) planCheckLocked(b *batch) {
 }
 
 // check looks at old batches and proposals. It has a goroutine wait for the futures of old batches, answers
-// proposals after the timeout, and sends what was waiting for a leader. It runs on the goroutine of checkTimer.
+// proposals after the timeout, and sends what was waiting for a leader. checkTimer calls it.
 func (p *proposer) check() {
 	p.mu.Lock()
 	if p.closed {
@@ -77,13 +77,6 @@ func (p *proposer) checkLocked() (late, unsent []*proposal) {
 			p.mustSearch = true // for the end of its call
 		}
 	}
-	p.retries = slices.DeleteFunc(p.retries, func(b *batch) bool {
-		old := time.Since(b.created) >= p.timeout
-		if old {
-			unsent = append(unsent, b.proposals...)
-		}
-		return old
-	})
 	now := time.Now()
 	p.queue = slices.DeleteFunc(p.queue, func(pr *proposal) bool {
 		old := now.Sub(pr.created) >= pr.hold+p.timeout

@@ -5,9 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -123,7 +121,6 @@ type proposer struct {
 	mu          sync.Mutex
 	queue       []*proposal
 	bytes       int       // bytes of the commands in queue
-	retries     []*batch  // batches that are in no log and are sent again, before the queue
 	pausedUntil time.Time // nothing is sent to a leader before
 	// Invariant: if sendPlanned is true, send will be called again without a new proposal: when the
 	// log is written, when its entries are applied, or when the leader has answered.
@@ -297,8 +294,8 @@ func (p *proposer) sendAndUnlock() {
 	}
 }
 
-// waitingLocked returns the number of proposals, batches and entries that are still to be sent.
-func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.retries) + len(p.accepted) }
+// waitingLocked returns the number of proposals and entries that are still to be sent.
+func (p *proposer) waitingLocked() int { return len(p.queue) + len(p.accepted) }
 
 // waitingBytesLocked returns the size of the proposals and entries that are still to be sent.
 func (p *proposer) waitingBytesLocked() int {
@@ -321,7 +318,7 @@ func (p *proposer) takeGroupLocked(term uint64) (own *batch, others []*acceptedE
 	}
 
 	others = p.takeAcceptedLocked()
-	if len(p.retries)+len(p.queue) > 0 {
+	if len(p.queue) > 0 {
 		own = p.nextBatchLocked()
 	}
 	if own != nil || len(others) > 0 {
@@ -370,13 +367,8 @@ func (p *proposer) refuseLeaderOnlyLocked() {
 	}
 }
 
-// nextBatchLocked returns the first batch of retries, or a new batch from the queue.
+// nextBatchLocked returns a new batch from the queue.
 func (p *proposer) nextBatchLocked() *batch {
-	if len(p.retries) > 0 {
-		b := p.retries[0]
-		p.retries = p.retries[1:]
-		return b
-	}
 	n, size, kept := 0, 0, 0
 	for _, pr := range p.queue {
 		kept += pr.keptBytes
@@ -461,15 +453,10 @@ func (p *proposer) pendingCount() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.queue)
-	for _, b := range p.batchesLocked() {
+	for _, b := range p.pending {
 		n += len(b.proposals)
 	}
 	return n
-}
-
-// batchesLocked returns the batches without a result.
-func (p *proposer) batchesLocked() []*batch {
-	return slices.AppendSeq(slices.Clone(p.retries), maps.Values(p.pending))
 }
 
 // isFull reports whether the queue is full.
@@ -489,10 +476,10 @@ func (p *proposer) close() {
 	}
 	p.closed = true
 	waiting := p.queue
-	for _, b := range p.batchesLocked() {
+	for _, b := range p.pending {
 		waiting = append(waiting, b.proposals...)
 	}
-	p.queue, p.retries = nil, nil
+	p.queue = nil
 	clear(p.pending)
 	p.refuseAcceptedLocked(route{})
 	p.checkTimer.Stop()

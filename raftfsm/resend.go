@@ -1,9 +1,6 @@
 package raftfsm
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
 // resendOlderTerms is called before the first entry of term is applied. A pending batch of an earlier term was not
 // among the entries before it, so it is not committed, and never will be. Its proposals are sent again.
@@ -13,8 +10,7 @@ func (p *proposer) resendOlderTerms(term uint64) {
 	var failed []*proposal
 	p.mu.Lock()
 	p.appliedTerm = term
-	for _, number := range slices.Sorted(maps.Keys(p.pending)) {
-		b := p.pending[number]
+	for number, b := range p.pending {
 		if b.term >= term {
 			continue
 		}
@@ -28,12 +24,15 @@ func (p *proposer) resendOlderTerms(term uint64) {
 			delete(p.pending, number)
 			failed = append(failed, b.proposals...)
 		}
-		p.checkInLocked(0)
 	}
+	mustSend := len(p.queue) > 0
 	p.mu.Unlock()
 
 	for _, pr := range failed {
 		pr.fail(ErrLeaderChanged)
+	}
+	if mustSend {
+		p.check() // it first answers the proposals whose time is up
 	}
 }
 
@@ -47,24 +46,22 @@ func (p *proposer) noteAdoption() {
 	}
 }
 
-// retryLocked puts a pending batch that is in no log into retries. Its proposals with leaderOnly are refused instead.
+// retryLocked puts the proposals of a pending batch that is in no log back into the queue. So many small batches become
+// one. Proposals with leaderOnly are refused instead.
 //
-// It makes a new batch, since goroutines may still wait for the result of the old one. That result has no effect.
-func (p *proposer) retryLocked(old *batch) {
-	if p.pending[old.number] != old || p.closed {
+// Goroutines may still wait for a result of the batch. That has no effect, since it is not pending any more.
+func (p *proposer) retryLocked(b *batch) {
+	if p.pending[b.number] != b || p.closed {
 		return
 	}
-	delete(p.pending, old.number)
+	delete(p.pending, b.number)
 
-	b := &batch{number: old.number, proposals: refuseLeaderOnly(old.proposals), entry: old.entry, created: old.created}
-	if len(b.proposals) == 0 {
-		return
+	for _, pr := range refuseLeaderOnly(b.proposals) {
+		p.queue = append(p.queue, pr)
+		p.bytes += pr.size
 	}
-	if len(b.proposals) < len(old.proposals) {
-		p.encode(b)
-	}
-	p.retries = append(p.retries, b)
-	p.mustSearch = true // calls may have ended while the batch was away
+	slices.SortStableFunc(p.queue, func(a, b *proposal) int { return a.created.Compare(b.created) })
+	p.mustSearch = true // calls may have ended while b was away
 }
 
 // refuseLeaderOnly answers the proposals with leaderOnly with ErrNotLeader, and returns the others.
