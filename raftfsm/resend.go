@@ -20,6 +20,7 @@ func (p *proposer) resendOlderTerms(term uint64) {
 		}
 		if b.mayResend {
 			p.retryLocked(b)
+			p.calls = nil // these writes have waited longest, so later ones that are on their way must not hold them up
 		} else {
 			delete(p.pending, number)
 			failed = append(failed, b.proposals...)
