@@ -46,7 +46,7 @@ func (n *Node) askIndex(ctx context.Context, leader uint64) (uint64, error) {
 // Accept proposes the entry of another member if this one leads in term, and returns when the entry is applied here.
 // If ctx ends while the entry waits, it is dropped. After ErrNotLeader the entry is certainly in no log.
 func (n *Node) Accept(ctx context.Context, term uint64, data []byte) error {
-	if !n.role.leading.Load() || n.raft.CurrentTerm() != term || ctx.Err() != nil {
+	if !n.role.leadsIn(term) || ctx.Err() != nil {
 		return ErrNotLeader
 	}
 	cmds, err := entry.Decode(data)
