@@ -5,6 +5,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
@@ -88,6 +89,7 @@ func (e *elector) endElection() {
 	e.rival.Store(nil)
 	e.candidacies.Store(0)
 	e.setTimeout(0)
+	wait.Signal(e.leaderSeen)
 }
 
 // setTimeout sets how long raft waits for votes: the election timeout, doubled for each candidacy, and the time of so

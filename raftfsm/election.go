@@ -31,6 +31,7 @@ type elector struct {
 	firstCommit pace.Standstill // see awaitsFirstCommitFor
 	diskIsSlow  chan struct{}   // of capacity 1; a value means that the disk has become slow
 	writeHangs  chan struct{}   // of capacity 1; a value means that a write has run for hangTime
+	leaderSeen  chan struct{}   // of capacity 1; a value means that there is a new leader
 
 	testsDisk   atomic.Bool                             // the write of diskAnswers runs
 	restsUntil  atomic.Pointer[time.Time]               // see skipElection

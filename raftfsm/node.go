@@ -94,7 +94,10 @@ func Open(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, snaps: snaps, logs: snaps.Logs, ready: make(chan struct{})}
 	n.pace = &pace.Meter{Election: cfg.ElectionTimeout}
 	n.reader = &reader{node: n, requests: make(chan *readRequest), leaderSeen: make(chan struct{}, 1)}
-	n.elector = &elector{node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1)}
+	n.elector = &elector{
+		node: n, diskIsSlow: make(chan struct{}, 1), writeHangs: make(chan struct{}, 1),
+		leaderSeen: make(chan struct{}, 1),
+	}
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.setReady = sync.OnceFunc(func() { close(n.ready) })
@@ -240,6 +243,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	n.wg.Go(n.elector.watchProgress)
 	n.wg.Go(n.fetcher.run)
 	n.wg.Go(n.elector.watchLeaderContact)
+	n.wg.Go(n.elector.standBy)
 	n.wg.Go((&v2Expirer{node: n}).run)
 	n.wg.Go(n.witness.copier.run)
 	n.wg.Go(func() { keepSchemaReadable(n.ctx, n.fsm) })

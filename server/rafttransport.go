@@ -14,8 +14,8 @@ import (
 )
 
 // raftPool is how many idle raft streams to a member are kept: for raft's replication, its heartbeats, entries that
-// are sent ahead, questions before reads, and questions about progress.
-const raftPool = 5
+// are sent ahead, three questions before reads, and questions about progress.
+const raftPool = 7
 
 // raftCallsInFlight is more than raftfsm sends on one stream without an answer, so that no send waits.
 const raftCallsInFlight = 64

@@ -10,7 +10,7 @@ import (
 )
 
 // maxClosedStreams is how many idle streams to a member the transport below may keep, and one that is in use.
-const maxClosedStreams = 6
+const maxClosedStreams = leaderStreams + 1
 
 // skipClosedStreams repeats a call whose stream was closed. raft takes an idle stream without checking it, and all
 // idle streams to a member are closed after its restart, or after an outage. Each try drops one of them. raft itself

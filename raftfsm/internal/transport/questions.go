@@ -151,7 +151,7 @@ func (t *Transport) send(id raft.ServerID, q Question) (*raft.AppendEntriesRespo
 // has answered then.
 func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest) bool {
 	q, applied, ok := decodeQuestion(*questionField(req))
-	if ok {
+	if ok && q.Kind != Candidacy { // that is from a follower, which may be behind itself
 		t.behind.Note(t.cfg.Applied(), applied)
 	}
 	switch {
