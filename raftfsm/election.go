@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,6 +40,7 @@ type elector struct {
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
 	candidacies atomic.Uint32                           // of this member, since there was a leader
 	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
+	deciding    atomic.Pointer[chan struct{}]           // closed when the newest campaignIfLeaderLost has returned
 	passedTerm  atomic.Uint64                           // the newest one that passOn has ended
 	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
 }
@@ -52,9 +54,14 @@ func (e *elector) skipElection() {
 // know that the leader's process has ended. If the disk fails or hangs, Campaign does nothing: raft would
 // handle the request only when the disk works again, and would depose the next leader.
 func (n *Node) Campaign(leader uint64) {
-	diskWorks := n.DiskErr() == nil && !n.logs.WriteHangs()
-	if n.Leader() == leader && leader != n.cfg.MemberID && n.role.isVoter() && diskWorks {
-		n.elector.startElection()
+	if n.Leader() == leader && leader != n.cfg.MemberID && n.role.isVoter() {
+		n.elector.campaignIfDiskWorks()
+	}
+}
+
+func (e *elector) campaignIfDiskWorks() {
+	if e.node.DiskErr() == nil && !e.node.logs.WriteHangs() {
+		e.startElection()
 	}
 }
 
@@ -155,9 +162,12 @@ func (e *elector) watchLeaderContact() {
 			left = wait.UntilTick(left)
 		}
 		if n.raft.State() == raft.Follower && n.Leader() != 0 {
-			if left -= time.Since(n.raft.LastContact()); left <= 0 {
+			// The answers should be there when the timeout ends.
+			headStart := min(n.transport.RoundTrip(), n.cfg.HeartbeatTimeout/4)
+			if left -= time.Since(n.raft.LastContact()) + headStart; left <= 0 {
+				began := time.Now()
 				e.campaignIfLeaderLost(n.Leader(), n.raft.CurrentTerm())
-				left = every
+				left = every - time.Since(began)
 			}
 		}
 	}
@@ -170,48 +180,76 @@ func (e *elector) campaignIfLeaderLost(leader, term uint64) {
 	if leader == n.cfg.MemberID || !n.role.isVoter() {
 		return
 	}
-	voters := len(n.role.voters())
+	decided := make(chan struct{})
+	e.deciding.Store(&decided)
+	defer close(decided)
+
+	voters, contact := len(n.role.voters()), n.raft.LastContact()
 	lost, first := e.askVoters(leader, term, false)
 	if 2*(lost+1) <= voters { // this member counts, too
 		return
 	}
+
+	wait.Sleep(n.ctx.Done(), n.cfg.HeartbeatTimeout-time.Since(contact))
 	if !e.awaitTurn(n.ctx.Done(), term, first) {
 		return
 	}
 	if !e.hasRival() && time.Since(n.raft.LastContact()) >= n.cfg.HeartbeatTimeout {
 		n.log.Info("a quorum has lost contact with the leader; starting an election", "leader", string(serverID(leader)), "without-contact", lost+1, "voters", voters)
-		n.Campaign(leader)
+		e.campaignIfDiskWorks()
 	}
+}
+
+// replacesPreVote is called when raft's own timer has ended, and raft asks for pre-votes. It waits for
+// campaignIfLeaderLost, and reports whether that has asked for an election in term. raft begins none during a pre-vote.
+// And a real one would take another round trip, and be refused by a voter whose timer has not ended yet.
+func (e *elector) replacesPreVote(term uint64) bool {
+	decided := e.deciding.Load()
+	if decided == nil || wait.IsClosed(*decided) {
+		return false
+	}
+
+	<-*decided
+	return e.startedTerm.Load() == term
 }
 
 // askVoters asks the other voters about their contact with the leader. lost is how many of them have lost it. first is
 // how many of those should be candidates before this member, because they have a newer log, or an equal one and a lower
 // ID. If the leader has ended, all boards count as without contact, and one that does not answer has an equal log.
+//
+// A dead voter delays the result by a quarter of a timeout. A quorum may take longer to answer, if it is far away.
 func (e *elector) askVoters(leader, term uint64, hasEnded bool) (lost, first int) {
 	n := e.node
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout/4)
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.HeartbeatTimeout)
 	defer cancel()
 
 	ours := n.LeaderContact(leader, term)
 	ours.Lost = false
-	var mu sync.Mutex // guards lost and first
-	var wg sync.WaitGroup
-	for _, s := range n.role.voters() {
+	voters := n.role.voters()
+	needed := len(voters) / 2 // besides this member
+	voters = slices.DeleteFunc(voters, func(s Server) bool {
 		isNeedless := s.Witness && hasEnded
-		if s.ID == leader || s.ID == n.cfg.MemberID || isNeedless {
-			continue
-		}
-		// Owner: this call; ends with the answer or its deadline.
+		return s.ID == leader || s.ID == n.cfg.MemberID || isNeedless
+	})
+
+	var mu sync.Mutex // guards the results and needed
+	var wg sync.WaitGroup
+	lateAt := time.Now().Add(n.cfg.HeartbeatTimeout / 4)
+	for _, s := range voters {
+		// Owner: this call; ends with the answer, or with ctx.
 		wg.Go(func() {
 			h, err := e.askContact(ctx, s, leader, term)
+			mu.Lock()
+			defer mu.Unlock()
 			if err != nil {
 				h = ours
+			} else if needed--; needed == 0 {
+				time.AfterFunc(max(time.Until(lateAt), pollPause), cancel)
 			}
+
 			if !h.Lost && !hasEnded {
 				return
 			}
-			mu.Lock()
-			defer mu.Unlock()
 			lost++
 			if h.moreUpToDate(ours) || !ours.moreUpToDate(h) && s.ID < n.cfg.MemberID {
 				first++

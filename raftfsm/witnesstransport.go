@@ -169,6 +169,10 @@ func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddres
 	if until != nil && time.Now().Before(*until) && len(t.node.role.voters()) > 2 {
 		return nil // not granted
 	}
+	if t.node.elector.replacesPreVote(req.Term) {
+		resp.Term, resp.Granted = req.Term, true
+		return nil
+	}
 
 	if isWitnessAddress(at) {
 		last := link.Position{Index: req.LastLogIndex, Term: req.LastLogTerm}
