@@ -79,6 +79,18 @@ var brokenBuilds = []brokenbuild.Build{
 		`,
 	},
 	{
+		Name: "a leader forgets the batches that it has written", File: "raftfsm/logguard.go",
+		Old: "	*next = number + 1\n", New: "",
+	},
+	{
+		Name: "a write is sent again as soon as its call fails", File: "raftfsm/forward.go",
+		Old: "isRefused := errors.Is(err, ErrNotLeader)", New: "isRefused := errors.Is(err, ErrNotLeader) || err != nil",
+	},
+	{
+		Name: "a new leader fails the writes of the old one", File: "raftfsm/forward.go",
+		Old: "b.mayResend = to.isGuarded", New: "b.mayResend = false",
+	},
+	{
 		Name: "no barrier after lost entries", File: "raftfsm/lostentries.go",
 		Old: "err := n.forward(n.ctx, leader, term, ",
 		New: "err := func(uint64, []byte) error { return nil }(term, ",

@@ -62,7 +62,8 @@ func (r *recorder) do(ctx context.Context, b *board, c call) call {
 
 	ctx, cancel := context.WithTimeout(ctx, callTimeout+r.diskTime)
 	defer cancel()
-	c.answered = send(ctx, pb.NewKVClient(b.conn), &c) == nil
+	c.err = send(ctx, pb.NewKVClient(b.conn), &c)
+	c.answered = c.err == nil
 
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,6 +6,7 @@
 // Authentication stays off. A run fails if
 //
 //   - the calls are not linearizable, or an acknowledged write is lost (history_test.go, records_test.go);
+//   - a write is made twice, or fails for a reason that the manual does not state (failedwrites_test.go);
 //   - a lease ends too early, or its key outlives it;
 //   - a watcher misses a change, or two members have different histories;
 //   - a backup, if there is one, cannot be restored or differs from the history;
@@ -40,6 +41,11 @@
 //
 // The stories of slow cards also run on Wi-Fi, on a VPN that loses packets, and with a round trip of 400 ms. Each host
 // pauses, and one or all have outages of up to half a minute. The same budgets apply (poorlinks_test.go).
+//
+// # Failovers
+//
+// Clients on each board call 40 times a second while the leader or a link fails. No call may fail at a member that keeps
+// running (failover_test.go).
 //
 // # An owner who errs
 //

@@ -35,7 +35,8 @@ type call struct {
 
 	mustBeDropped bool // its member had no leader until the call had ended
 
-	answered bool // if not, a write may or may not have been made
+	answered bool  // if not, a write may or may not have been made
+	err      error // why it was not answered
 	rev      int64
 	refused  bool               // the swap has found another revision
 	seen     map[string]version // of a get, by key

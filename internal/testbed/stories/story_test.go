@@ -352,6 +352,7 @@ func (s *story) judge() {
 	if err := checkHistory(s.calls, changes); err != nil {
 		s.violation("%v", err)
 	}
+	s.checkFailedWrites()
 	for _, b := range s.memberBoards() {
 		if own := s.historyAt(b, s.highest); !slices.Equal(own, changes) {
 			s.violation("%s has another history:\n%v\nwant\n%v", b.name, own, changes)
