@@ -91,10 +91,10 @@ part_backup() {
 	long s3 e2e/s3 ./...
 }
 
-# etcd's robustness checks; power cuts.
+# etcd's robustness checks, also on a poor link and beside earlier releases; power cuts.
 # Run it after a change to: raft, the write path, watches, leases.
 part_chaos() {
-	build_programs
+	build_programs 3171d162 e73e65a4
 	long chaos e2e -parallel 6 -skip '^TestBrokenBuilds$' ./chaos/...
 }
 

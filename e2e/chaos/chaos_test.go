@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -24,13 +25,10 @@ const shortRunSeeds = 3
 // Each seed runs twice: on the cluster that it decides, and on two members and a witness. The first seed, and
 // each third one after it, also runs with a bad card.
 func TestChaos(t *testing.T) {
-	first, count := uint64(1), shortRunSeeds
-	if text := os.Getenv("E2E_SEED"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		first, count = seed, 1
+	first := firstSeed(t)
+	count := shortRunSeeds
+	if os.Getenv("E2E_SEED") != "" {
+		count = 1
 	}
 	until := time.Now()
 	if text := os.Getenv("E2E_MINUTES"); text != "" {
@@ -71,6 +69,16 @@ func TestChaos(t *testing.T) {
 		t.Errorf("%d of %d histories are undecided, want at most %d: the runs prove too little",
 			undecided.Load(), runs.Load(), limit)
 	}
+}
+
+// firstSeed returns the number in E2E_SEED, or 1 if that is not set.
+func firstSeed(t *testing.T) uint64 {
+	t.Helper()
+	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("E2E_SEED"), "1"), 10, 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return seed
 }
 
 // TestShortRunStallsADisk fails if a change of the list of faults takes that fault out of the default seeds.

@@ -26,6 +26,9 @@ import (
 // rare histories with many writes without an answer.
 const checkTimeout = 30 * time.Second
 
+// longCheckTimeout is the limit for a history that must be decided, also on a busy machine.
+const longCheckTimeout = 10 * time.Minute
+
 // checkRecords returns an error for the first promise that the records contradict. It returns
 // verdict.ErrUndecided if the search takes longer than timeout, or if a write is not known.
 func checkRecords(log *zap.Logger, traffic report.TrafficDetail, reports []report.ClientReport, timeout time.Duration) error {

@@ -8,6 +8,7 @@ import (
 
 	"limpet/e2e/hosts"
 	"limpet/e2e/hosts/scenario"
+	"limpet/internal/testbed/poorlink"
 )
 
 // fault breaks something in a cluster whose members all answer.
@@ -55,6 +56,8 @@ type cluster struct {
 	damaged      *scenario.Member // the machine whose files were damaged; nil if none
 	badLeads     bool             // the board with the bad card is to lead during its present fault
 	afterRepairs []func()         // waits that begin when all faults of a step are repaired
+
+	links map[*scenario.Member]poorlink.Links // of each machine; nil unless the plan has a poor link
 }
 
 // afterAllRepairs calls wait when all faults of the step are repaired. On a slow network a member that lacks

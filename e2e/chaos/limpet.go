@@ -16,9 +16,22 @@ var limpet = scenario.Program{Kind: proc.Limpet, Flags: flags, SnapshotMessage: 
 
 // startCluster starts a cluster of limpets. With a witness they have a token, and find each other with it.
 func startCluster(t *testing.T, layout scenario.Layout) *scenario.Cluster {
-	program := limpet
+	return startMixedCluster(t, layout, nil)
+}
+
+// startMixedCluster is startCluster, but each member that is named in releases runs the program at that path.
+func startMixedCluster(t *testing.T, layout scenario.Layout, releases map[string]string) *scenario.Cluster {
+	flagsOf := flags
 	if layout.Witness {
-		program.Flags = flagsWithWitness
+		flagsOf = flagsWithWitness
+	}
+
+	program := limpet
+	program.Flags = func(m *scenario.Member, members []*scenario.Member, founding bool) []string {
+		if path, isOld := releases[m.Name]; isOld {
+			m.Process.Use(path) // a member asks for its flags before each start
+		}
+		return flagsOf(m, members, founding)
 	}
 	return scenario.StartCluster(t, program, layout)
 }

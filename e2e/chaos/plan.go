@@ -22,8 +22,10 @@ type plan struct {
 	failingDisks bool // the disks can fail
 	cards        bool // the disks are on cards that can be bad
 	shortLogs    bool // members keep short logs
+	poorLink     bool // the links between the machines are poor, and the traffic is counters
 	traffic      namedTraffic
 	steps        []step
+	releases     map[string]string // the paths of earlier releases, by the name of the member that runs them
 }
 
 // step is one fault, or two that are active together. The first is then a combinable one.

@@ -5,7 +5,6 @@ package chaos
 import (
 	"os"
 	"testing"
-	"time"
 
 	"go.uber.org/zap/zaptest"
 
@@ -26,7 +25,7 @@ func TestRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := checkRecords(zaptest.NewLogger(t), traffic, reports, 10*time.Minute); err != nil {
+	if err := checkRecords(zaptest.NewLogger(t), traffic, reports, longCheckTimeout); err != nil {
 		t.Error(err)
 	}
 }

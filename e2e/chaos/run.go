@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest"
 
+	"go.etcd.io/etcd/tests/v3/robustness/model"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
 
 	"limpet/e2e/hosts/scenario"
@@ -36,7 +38,10 @@ func run(t *testing.T, p plan) error {
 	log := zaptest.NewLogger(t, zaptest.Level(zap.ErrorLevel))
 	layout := scenario.Layout{Founders: p.members, Witness: p.witness, Disks: p.disks, FailingDisks: p.failingDisks, ShortLog: p.shortLogs}
 	layout.Cards = p.cards
-	c := &cluster{Cluster: startCluster(t, layout), t: t}
+	c := &cluster{Cluster: startMixedCluster(t, layout, p.releases), t: t}
+	if p.poorLink {
+		c.usePoorLink(p.seed)
+	}
 	var endpoints []string
 	for _, m := range c.Members() {
 		endpoints = append(endpoints, startProxy(t, c.Net, m))
@@ -50,7 +55,7 @@ func run(t *testing.T, p plan) error {
 	defer extra.end()
 	t.Cleanup(func() {
 		if t.Failed() || t.Skipped() { // ctx has ended, and so has the load
-			if err := saveRecords(log, p, c.load.records(), extra); err != nil {
+			if err := saveRecords(log, t.Name(), p, c.load.records(), extra); err != nil {
 				t.Error(err)
 			}
 		}
@@ -76,13 +81,20 @@ func run(t *testing.T, p plan) error {
 	}
 	defer time.AfterFunc(endTimeout, cancel).Stop()
 	reports, err := c.load.stop(ctx)
+	if p.poorLink && err == nil {
+		err = checkMadeOnce(reports)
+	}
 	// Differences between members come first: they can be the reason for missing events.
 	replaced := checkNoReplacedData(c.Others(c.damaged))
 	if err := errors.Join(replaced, compareHashes(t.Context(), c.Members()), err, extra.check(ctx)); err != nil {
 		return err
 	}
+	timeout := checkTimeout
+	if p.poorLink {
+		timeout = longCheckTimeout
+	}
 	began := time.Now()
-	err = checkRecords(log, p.traffic.detail(), reports, checkTimeout)
+	err = checkRecords(log, p.traffic.detail(), reports, timeout)
 	t.Logf("%s, checked in %v; %s", summary(reports), time.Since(began).Round(time.Millisecond), extra)
 	return err
 }
@@ -115,17 +127,23 @@ func checkMoreWrites(ctx context.Context, m *scenario.Member, first map[*scenari
 }
 
 func summary(reports []report.ClientReport) string {
-	calls, events := 0, 0
+	var calls, failed, events int
 	for _, r := range reports {
 		calls += len(r.KeyValue)
+		for _, op := range r.KeyValue {
+			if op.Output.(model.MaybeEtcdResponse).Error != "" {
+				failed++
+			}
+		}
 		events += r.WatchEventCount()
 	}
-	return fmt.Sprintf("%d calls, %d events, revision %d", calls, events, report.OperationsMaxRevision(reports))
+	return fmt.Sprintf("%d calls, of which %d failed, %d events, revision %d",
+		calls, failed, events, report.OperationsMaxRevision(reports))
 }
 
 // saveRecords writes the records of a run that failed or was undecided to the folder E2E_KEEP, if it is set.
 // Those of the v2 API are an HTML page, the others JSON.
-func saveRecords(log *zap.Logger, p plan, reports []report.ClientReport, extra *extraChecks) error {
+func saveRecords(log *zap.Logger, testName string, p plan, reports []report.ClientReport, extra *extraChecks) error {
 	folder := os.Getenv("E2E_KEEP")
 	if folder == "" {
 		return nil
@@ -137,6 +155,9 @@ func saveRecords(log *zap.Logger, p plan, reports []report.ClientReport, extra *
 	}
 	if p.cards {
 		folder += "-card"
+	}
+	if p.poorLink {
+		folder += "-" + path.Base(testName)
 	}
 	r, err := report.NewTestReport(log, folder, nil, &detail)
 	if err != nil {

@@ -1,0 +1,54 @@
+//go:build linux
+
+package chaos
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"limpet/e2e/programs"
+)
+
+// TestPoorLink checks that the history is linearizable and that no write is made twice, while members lose their
+// connections and their leader on a poor link. Some clusters have members of earlier releases, which also lead.
+func TestPoorLink(t *testing.T) {
+	if os.Getenv("E2E_LONG") == "" {
+		t.Skip("it takes some minutes; E2E_LONG=1 runs it")
+	}
+	const v070, v080 = "3171d162", "e73e65a4"
+
+	for _, tc := range []struct {
+		name    string
+		members int
+		witness bool
+		commits map[string]string // by the name of the member; the others run the current program
+	}{
+		{"three", 3, false, nil},
+		{"witness", 2, true, nil},
+		{"v0.7.0", 3, false, map[string]string{"m1": v070}},
+		{"v0.8.0", 3, false, map[string]string{"m1": v080}},
+		{"v0.7.0 and v0.8.0", 3, false, map[string]string{"m1": v070, "m2": v080}},
+		{"v0.8.0 and witness", 2, true, map[string]string{"m2": v080}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
+			p := newPoorLinkPlan(firstSeed(t), tc.members, tc.witness)
+			p.releases = map[string]string{}
+			for name, commit := range tc.commits {
+				path, err := programs.Released(t.Context(), commit)
+				if errors.Is(err, programs.ErrNoHistory) {
+					t.Skip(err)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				p.releases[name] = path
+			}
+
+			if err := run(t, p); err != nil {
+				t.Errorf("%v\nrepeat it with E2E_SEED=%d", err, p.seed)
+			}
+		})
+	}
+}
