@@ -118,7 +118,7 @@ part_scenarios() {
 # Links that pause, lose packets or fail; three sites over WireGuard, with kube-apiserver.
 # Run it after a change to: elections, timeouts, the peer port, the witness.
 part_network() {
-	build_programs kube-apiserver 3171d162
+	build_programs kube-apiserver 3171d162 e73e65a4
 	long network e2e -parallel 3 ./internal/network
 }
 

@@ -11,14 +11,17 @@ import (
 	"limpet/internal/testbed/poorlink"
 )
 
-// release is the commit of v0.7.0.
-const release = "3171d162"
-
-// TestMixedWithRelease runs members of the release beside current ones, while each machine pauses. Each board leads
-// for a while, and is then cut off.
+// TestMixedWithRelease runs members of an earlier release beside current ones, while each machine pauses. Each board
+// leads for a while, and is then cut off.
 func TestMixedWithRelease(t *testing.T) {
 	t.Parallel()
-	program, err := programs.Released(t.Context(), release)
+	t.Run("v0.7.0", func(t *testing.T) { testMixedWith(t, "3171d162") })
+	t.Run("v0.8.0", func(t *testing.T) { testMixedWith(t, "e73e65a4") })
+}
+
+func testMixedWith(t *testing.T, commit string) {
+	t.Parallel()
+	program, err := programs.Released(t.Context(), commit)
 	if errors.Is(err, programs.ErrNoHistory) {
 		t.Skip(err)
 	}
