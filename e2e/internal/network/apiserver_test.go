@@ -25,8 +25,8 @@ type apiServer struct {
 	client kubernetes.Interface
 }
 
-// startAPIServers starts an API server on each board, and waits until all are ready.
-func (c *cluster) startAPIServers() (servers []*apiServer) {
+// startAPIServers starts an API server on each of these boards, and waits until all are ready.
+func (c *cluster) startAPIServers(boards ...*machine) (servers []*apiServer) {
 	c.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(c.t, "generate the key for service accounts", err)
@@ -34,7 +34,7 @@ func (c *cluster) startAPIServers() (servers []*apiServer) {
 	must(c.t, "encode the key for service accounts", err)
 	keyText := string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
 
-	for _, b := range c.boards {
+	for _, b := range boards {
 		servers = append(servers, c.startAPIServer(b, b.writeFile("service-account.key", keyText)))
 	}
 	return servers

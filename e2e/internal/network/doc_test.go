@@ -9,7 +9,8 @@
 // network of bench has the times.
 //
 // The tests need root, iproute2, nftables and /dev/net/tun. TestSitesOverWireGuard takes ten minutes, and runs only
-// with E2E_LONG=1. It also needs the Debian packages wireguard-go and wireguard-tools.
+// with E2E_LONG=1. It also needs the Debian packages wireguard-go and wireguard-tools. TestHelmInstall needs
+// E2E_LONG=1, too.
 //
 // Environment:
 //

@@ -40,7 +40,7 @@ func TestSitesOverWireGuard(t *testing.T) {
 		c.startWireGuard()
 		c.found("--join=" + vpnIP(c.boards[0]))
 
-		servers := c.startAPIServers()
+		servers := c.startAPIServers(c.boards...)
 		elections := c.startElections(servers)
 		c.step("the elections run for %v", length)
 		created := createConfigMaps(t.Context(), servers, length)
