@@ -20,7 +20,8 @@ func (s *story) checkFailedWrites() {
 
 func (s *story) isStatedReason(c call) bool {
 	answer := status.Convert(c.err)
-	isFromMember := strings.HasPrefix(answer.Message(), "etcdserver: ") || strings.HasPrefix(answer.Message(), "limpet: ")
+	source, _, _ := strings.Cut(answer.Message(), ": ")
+	isFromMember := source == "etcdserver" || source == "limpet"
 
 	switch {
 	case answer.Code() == codes.DeadlineExceeded, answer.Code() == codes.Canceled:
@@ -29,6 +30,8 @@ func (s *story) isStatedReason(c call) bool {
 		return true
 	case answer.Code() == codes.Unavailable && !isFromMember, errors.Is(c.err, rpctypes.ErrGRPCStopped):
 		return true // the client's own member does not run
+	case errors.Is(c.err, rpctypes.ErrGRPCNotSupportedForLearner): // it serves no writes yet
+		return true
 	case strings.Contains(answer.Message(), "the disk of this member fails"):
 		return true
 	case errors.Is(c.err, rpctypes.ErrGRPCLeaderChanged):
