@@ -185,7 +185,8 @@ func TestWhichAskerConfirmsARead(t *testing.T) {
 				c.change(&asker)
 
 				cluster.isolate(leader.id)
-				if _, err := leader.ConfirmedIndex(leadercall.WithAsker(t.Context(), asker)); (err == nil) != c.confirms {
+				_, err := leader.ConfirmedIndex(leadercall.WithAsker(t.Context(), asker))
+				if (err == nil) != c.confirms {
 					t.Errorf("got %v, want a confirmation: %t", err, c.confirms)
 				}
 			})

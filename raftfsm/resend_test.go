@@ -95,7 +95,10 @@ func TestWriteOfAnEndedTerm(t *testing.T) {
 		{name: "a late refusal has no effect", isGuarded: true, first: refuseLate, calls: []uint64{1, 2}},
 		{name: "an earlier release", first: hang, want: ErrLeaderChanged, calls: []uint64{1}},
 		{name: "an image", isGuarded: true, first: hang, meanwhile: adopt, want: ErrLeaderChanged, calls: []uint64{1}},
-		{name: "no client", isGuarded: true, first: hang, meanwhile: abandon, want: context.Canceled, calls: []uint64{1}},
+		{
+			name: "its client has given up", isGuarded: true, first: hang, meanwhile: abandon,
+			want: context.Canceled, calls: []uint64{1},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			testtime.Simulate(t, func(t *testing.T) {
@@ -178,7 +181,8 @@ func TestCallWithAnUnknownResult(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			testtime.Simulate(t, func(t *testing.T) {
 				var calls atomic.Int32
-				p := newChangingLeaders(t, c.isGuarded, func(context.Context) error { return c.answers[calls.Add(1)-1] })
+				answer := func(context.Context) error { return c.answers[calls.Add(1)-1] }
+				p := newChangingLeaders(t, c.isGuarded, answer)
 				_, done := p.write()
 				time.Sleep(time.Second)
 				p.applyNextTerm()

@@ -84,7 +84,7 @@ var brokenBuilds = []brokenbuild.Build{
 	},
 	{
 		Name: "a write is sent again as soon as its call fails", File: "raftfsm/forward.go",
-		Old: "isRefused := errors.Is(err, ErrNotLeader)", New: "isRefused := errors.Is(err, ErrNotLeader) || err != nil",
+		Old: "errors.Is(err, ErrNotLeader)", New: "errors.Is(err, ErrNotLeader) || err != nil",
 	},
 	{
 		Name: "a new leader fails the writes of the old one", File: "raftfsm/forward.go",

@@ -44,8 +44,8 @@
 //
 // # Failovers
 //
-// Clients on each board call 40 times a second while the leader or a link fails. No call may fail at a member that keeps
-// running (failover_test.go).
+// Clients on each board call 40 times a second while the leader or a link fails. No call may fail at a member that
+// keeps running (failover_test.go).
 //
 // # An owner who errs
 //

@@ -20,8 +20,8 @@ type writeModel struct {
 	//
 	//   - A batch is not sent while one without an answer has a number that is lower by slots or more.
 	//   - A batch names no term below that of the last applied entry.
-	//   - An adoption fails the batches that are under way at once, and not only in the next term. The product lets them
-	//     wait until their deadline instead, since most of them follow the database and still succeed.
+	//   - An adoption fails the batches that are under way at once, and not only in the next term. The product lets
+	//     them wait until their deadline instead, since most of them follow the database and still succeed.
 	progress bool
 }
 
