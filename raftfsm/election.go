@@ -40,6 +40,7 @@ type elector struct {
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
 	candidacies atomic.Uint32                           // of this member, since there was a leader
 	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
+	startedAt   atomic.Pointer[time.Time]               // when it did
 	deciding    atomic.Pointer[chan struct{}]           // closed when the newest campaignIfLeaderLost has returned
 	passedTerm  atomic.Uint64                           // the newest one that passOn has ended
 	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
@@ -69,6 +70,7 @@ func (e *elector) campaignIfDiskWorks() {
 func (e *elector) startElection() {
 	next := e.node.raft.CurrentTerm() + 1
 	if !e.hasRival() && e.startedTerm.Swap(next) != next {
+		e.startedAt.Store(new(time.Now()))
 		e.node.transport.StartElection()
 	}
 }
@@ -201,16 +203,16 @@ func (e *elector) campaignIfLeaderLost(leader, term uint64) {
 }
 
 // replacesPreVote is called when raft's own timer has ended, and raft asks for pre-votes. It waits for
-// campaignIfLeaderLost, and reports whether that has asked for an election in term. raft begins none during a pre-vote.
-// And a real one would take another round trip, and be refused by a voter whose timer has not ended yet.
+// campaignIfLeaderLost, and reports whether an election in term has just been asked for. raft begins none during a
+// pre-vote. And a real one would take another round trip, and be refused by a voter whose timer has not ended yet.
 func (e *elector) replacesPreVote(term uint64) bool {
-	decided := e.deciding.Load()
-	if decided == nil || wait.IsClosed(*decided) {
-		return false
+	if decided := e.deciding.Load(); decided != nil {
+		<-*decided
 	}
 
-	<-*decided
-	return e.startedTerm.Load() == term
+	// An older request may have come to nothing, and the leader may have returned since.
+	askedAt := e.startedAt.Load()
+	return e.startedTerm.Load() == term && askedAt != nil && time.Since(*askedAt) < CandidateDelay
 }
 
 // askVoters asks the other voters about their contact with the leader. lost is how many of them have lost it. first is
