@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"limpet/internal/member/leadercall"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -256,8 +257,7 @@ func callLeader[Req proto.Message, Resp any, PResp responsePointer[Resp]](
 // mayRepeat reports whether a call of the leader is made again after err. Only a request that does no harm twice is
 // repeated if a leader may have got it. Its errors are about that leader or the link, and not about the lease.
 func mayRepeat(req proto.Message, err error) bool {
-	switch req.(type) {
-	case *pb.LeaseKeepAliveRequest, *pb.LeaseTimeToLiveRequest:
+	if leadercall.MayRepeat(req) {
 		return !errors.Is(err, context.DeadlineExceeded) && status.Code(err) != codes.DeadlineExceeded
 	}
 	return errors.Is(err, raftfsm.ErrNoLeader) || errors.Is(err, raftfsm.ErrNotLeader)

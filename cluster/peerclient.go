@@ -80,8 +80,8 @@ func (c *peerClient) addresses(id uint64) []string {
 	return slices.DeleteFunc(union(filter(all, isNear), all), isOwn)
 }
 
-// callLeader calls a method of the leader. The call ends with raftfsm.ErrLeaderChanged when another member leads, or
-// the connection is silent. It may have had its effect then.
+// callLeader calls a method of the leader. If package leadercall ends the call, the error is
+// raftfsm.ErrLeaderChanged. The call may have had its effect then.
 func (c *peerClient) callLeader(ctx context.Context, method string, req, resp proto.Message) error {
 	n := c.self.node.Load()
 	if n == nil {
@@ -92,7 +92,7 @@ func (c *peerClient) callLeader(ctx context.Context, method string, req, resp pr
 		return raftfsm.ErrNoLeader
 	}
 
-	call, end := leadercall.Of(n).Begin(ctx, leader)
+	call, end := leadercall.Of(n).Begin(ctx, leader, leadercall.MayRepeat(req))
 	defer end()
 	err := c.port.Invoke(call, leader, memberPath+method, req, resp)
 	if err != nil && call.Err() != nil && ctx.Err() == nil {

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
@@ -144,8 +142,6 @@ func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
 			var wasSilent atomic.Bool
 			wg.Go(func() { p.a.WatchConnections(ctx, memberWho, func(uint64) { wasSilent.Store(true) }) })
 			end := p.hold()
-			first := make(chan error, 1)
-			wg.Go(func() { first <- p.a.Invoke(ctx, 0xb, memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)) })
 			for wait.Sleep(ctx.Done(), 50*time.Millisecond) {
 				wg.Go(func() { _ = p.a.Invoke(ctx, 0xb, memberWho, new(emptypb.Empty), new(wrapperspb.UInt64Value)) })
 				if name != "neither" {
@@ -156,9 +152,6 @@ func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
 
 			if err := end(); errors.Is(err, context.Canceled) == (name == "direct") {
 				t.Errorf("the held direct call got %v", err)
-			}
-			if err := <-first; (status.Code(err) == codes.Unavailable) != (name == "gRPC") {
-				t.Errorf("the first call by gRPC got %v", err)
 			}
 			if want := name == "gRPC"; wasSilent.Load() != want {
 				t.Errorf("the member was found silent: %v, want %v", wasSilent.Load(), want)

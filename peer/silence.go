@@ -19,10 +19,11 @@ import (
 //  1. This member has written to another one, and has read nothing from it. It sends a ping, whose answer needs no
 //     disk.
 //  2. If still nothing arrives, the member is silent. Later calls get a new connection, and the ping is repeated there.
-//     The calls to a leader end, and most are made again (package leadercall).
-//  3. As soon as any new connection is made, those that are still silent are closed.
+//     So are the calls to a leader that allow it (package leadercall). The old one ends with its last call.
+//  3. As soon as any new connection is made, the raft connections that are still silent are closed. raft repeats their
+//     calls.
 //
-// A slow link, a paused one or a busy member delays the new connection, too. So no connection is closed for these. Only
+// A slow link, a paused one or a busy member delays the new connection, too. So step 3 closes nothing for these. Only
 // the connections on which this member calls count: the other member applies the rule to its own. A direct connection
 // takes no part: CallDirect closes it at the first doubt.
 const (
@@ -124,7 +125,7 @@ func (c *conn) path() string {
 func (s *connSet) closeOvertaken(id uint64) {
 	var overtaken []*conn
 	s.each(func(c *conn) {
-		if c.callee == id && c.isWatched() && c.isOvertaken() {
+		if c.callee == id && c.ownRaft && c.counters != nil && c.isOvertaken() {
 			overtaken = append(overtaken, c)
 		}
 	})

@@ -53,6 +53,13 @@ func (p *proposer) forwardLocked(to route) {
 	}
 }
 
+// forgetCalls lets new entries go to the leader although the calls that are on their way have not returned.
+func (p *proposer) forgetCalls() {
+	p.mu.Lock()
+	p.calls = nil
+	p.sendAndUnlock()
+}
+
 // forwardBatch sends b to the leader, and then decrements count. If the leader refuses b, it is sent again later.
 //
 // After any other error, b may be in the log, or a copy of it may still get there. So b stays pending, and a later

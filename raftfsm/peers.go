@@ -22,15 +22,15 @@ type Peers interface {
 
 // forward sends an entry to the leader and returns when it is committed or has failed.
 //
-// A leader that does not guard its log cannot get the entry again. That call must outlast a pause of the link, so it
-// ends only with its term or its connection.
+// A leader that does not guard its log cannot get the entry again. That call must outlast an outage, and a refusal
+// must still arrive after a hand-over. So it ends only with its term.
 func (n *Node) forward(ctx context.Context, leader, term uint64, entry []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ProposeTimeout)
 	defer cancel()
 
 	if n.role.calls.IsGuarded(term) {
 		var end func()
-		ctx, end = n.role.calls.Begin(ctx, leader)
+		ctx, end = n.role.calls.Begin(ctx, leader, true)
 		defer end()
 	}
 	return n.cfg.Peers.Propose(ctx, leader, term, entry)
@@ -38,7 +38,7 @@ func (n *Node) forward(ctx context.Context, leader, term uint64, entry []byte) e
 
 // askIndex returns the result of ConfirmedIndex at the leader.
 func (n *Node) askIndex(ctx context.Context, leader uint64) (uint64, error) {
-	ctx, end := n.role.calls.Begin(ctx, leader)
+	ctx, end := n.role.calls.Begin(ctx, leader, true)
 	defer end()
 	return n.cfg.Peers.ReadIndex(ctx, leader)
 }

@@ -229,3 +229,37 @@ func TestBatchIsNotOvertakenByMoreThanTheLeaderRemembers(t *testing.T) {
 		}
 	})
 }
+
+// Such a leader cannot get an entry again, but later entries must not wait behind it.
+func TestSilenceSparesCallsToAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, nil)
+		leader, follower := c.leaderAndFollower()
+		follower.role.calls.NoteGuarded(leader.Term() + 100) // so this term does not count as guarded
+
+		network.Cut(follower.host, leader.host)
+		results := make(chan error, maxForwarded+1)
+		for range cap(results) {
+			go func() {
+				_, err := follower.tryPut(t.Context(), "k", "v")
+				results <- err
+			}()
+			time.Sleep(time.Millisecond)
+		}
+		follower.NoteSilence(leader.id)
+
+		follower.proposer.mu.Lock()
+		if waiting := len(follower.proposer.queue); waiting > 0 {
+			t.Errorf("%d writes wait behind the silent calls", waiting)
+		}
+		follower.proposer.mu.Unlock()
+
+		network.Heal()
+		for range cap(results) {
+			if err := <-results; err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

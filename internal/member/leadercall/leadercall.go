@@ -1,14 +1,17 @@
 // Package leadercall answers: when does a member give up a call to its leader, and may it repeat the call?
 //
 // A leader without power or link closes no connection. So all calls that a member passes on to it are in one Set:
-// entries, questions for reads, renewals of leases, and the rest. They end when another member leads, or when their
-// connection is silent. The caller decides whether to make the call again.
+// entries, questions for reads, renewals of leases, and the rest. They end when another member leads.
+// Those that can be made again also end when their connection is silent. The others wait, since the link may only have
+// paused.
 package leadercall
 
 import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // Set has the calls of one member to its leaders. All methods may be called concurrently.
@@ -21,14 +24,24 @@ type Set struct {
 }
 
 type call struct {
-	leader uint64
-	cancel context.CancelFunc
+	leader    uint64
+	mayRepeat bool
+	cancel    context.CancelFunc
+}
+
+// MayRepeat reports whether a client's request does no harm if the leader gets it twice.
+func MayRepeat(request any) bool {
+	switch request.(type) {
+	case *pb.LeaseKeepAliveRequest, *pb.LeaseTimeToLiveRequest:
+		return true
+	}
+	return false
 }
 
 // Begin returns the context for a call to leader. The caller must call end afterwards.
-func (s *Set) Begin(ctx context.Context, leader uint64) (_ context.Context, end func()) {
+func (s *Set) Begin(ctx context.Context, leader uint64, mayRepeat bool) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	c := &call{leader, cancel}
+	c := &call{leader, mayRepeat, cancel}
 	s.running.Store(c, nil)
 
 	if s.isReplaced(c) { // NoteLeader may have run since the caller has chosen leader
@@ -49,8 +62,10 @@ func (s *Set) isReplaced(c *call) bool {
 // NoteLeader is called when there is a new leader. It ends the calls to all other members.
 func (s *Set) NoteLeader() { s.endIf(s.isReplaced) }
 
-// NoteSilence ends the calls to a member.
-func (s *Set) NoteSilence(member uint64) { s.endIf(func(c *call) bool { return c.leader == member }) }
+// NoteSilence ends the calls to a member that can be made again.
+func (s *Set) NoteSilence(member uint64) {
+	s.endIf(func(c *call) bool { return c.leader == member && c.mayRepeat })
+}
 
 func (s *Set) endIf(mustEnd func(*call) bool) {
 	for key := range s.running.Range {

@@ -11,6 +11,7 @@ func TestWhenACallEnds(t *testing.T) {
 		name          string
 		before, after uint64 // the leader
 		silent        uint64
+		onlyOnce      bool
 		ends          bool
 	}{
 		{name: "the leader is elected again", before: called, after: called},
@@ -18,11 +19,13 @@ func TestWhenACallEnds(t *testing.T) {
 		{name: "another member is silent", before: called, after: called, silent: other},
 		{name: "another member leads", before: called, after: other, ends: true},
 		{name: "the leader is silent", before: called, after: called, silent: called, ends: true},
+		{name: "a single call outlasts silence", before: called, after: called, silent: called, onlyOnce: true},
+		{name: "a single call ends with its leader", before: called, after: other, onlyOnce: true, ends: true},
 		{name: "the notice came before the call", before: other, after: 0, ends: true},
 	} {
 		leader := c.before
 		s := &Set{Leader: func() uint64 { return leader }}
-		ctx, end := s.Begin(context.Background(), called)
+		ctx, end := s.Begin(context.Background(), called, !c.onlyOnce)
 
 		leader = c.after
 		s.NoteLeader()

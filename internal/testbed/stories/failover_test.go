@@ -193,3 +193,19 @@ func (l *steadyLoad) measure(what string, call func() error) {
 		l.errors[what+": "+err.Error()]++
 	}
 }
+
+// A change of the membership cannot be sent again, so a silent connection must not end it.
+func TestChangeOfMembersOutlastsAPause(t *testing.T) {
+	onShapes(t, func(s *story) {
+		_, followers := s.roles()
+		s.diskTime = 8 * time.Second
+		ctx, cancel := s.newCall()
+		defer cancel()
+
+		s.network.Pause(followers[0].host, 1800*time.Millisecond)
+		update := &pb.MemberUpdateRequest{ID: followers[1].id, PeerURLs: followers[1].member.AdvertisePeerURLs}
+		if _, err := pb.NewClusterClient(followers[0].conn).MemberUpdate(ctx, update); err != nil {
+			s.violation("the change has failed: %v", err)
+		}
+	}, "three")
+}
