@@ -214,6 +214,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		livedIn            = "lived-in, elections, 1 member | "
 		puts               = "puts/s, 200 clients (1/s)"
 		silent             = "↓ time without writes after SIGSTOP of the leader, 3 members (ms)"
+		failed             = "↓ the leader loses power: errors (1)"
 		read               = "↓ syncs of 30 ms: linearizable read beside the writes of 2 clients (ms)"
 		stall              = "↓ longest time without a renewal (one every 2 s), card stalled at the leader"
 		outage             = "↓ a host is cut off for 4 s: first write afterwards, median (s)"
@@ -232,6 +233,7 @@ func TestFiguresAreMeasured(t *testing.T) {
 		all("↓ p99 of Kubernetes writes during a compaction (ms)"),
 		{cell(read, 1), cell(read, beforeRatio), "–"},
 		{cell(silent, 0), cell(silent, 1), "–"},
+		{cell(failed, 0), cell(failed, beforeRatio), "–"},
 		{cell(stall+", renewals held (s)", 0), cell(stall+" (s)", 1), "–"},
 		{cell(outage, 0), cell(outage, beforeRatio), "–"},
 	}
