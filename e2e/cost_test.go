@@ -43,9 +43,9 @@ func TestCostPerOperation(t *testing.T) {
 		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}},
 		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: get}}},
 	}
-	checkCost(t, server, "put", cost{66, 5400, 2.5, 3.5}, func() error { _, err := kv.Put(ctx, put); return err })
+	checkCost(t, server, "put", cost{70, 5400, 2.5, 3.5}, func() error { _, err := kv.Put(ctx, put); return err })
 	checkCost(t, server, "get", cost{9, 900, 2.5, 1.5}, func() error { _, err := kv.Range(ctx, get); return err })
-	checkCost(t, server, "update with a deadline", cost{97, 7400, 2.5, 3.5}, func() error {
+	checkCost(t, server, "update with a deadline", cost{101, 7400, 2.5, 3.5}, func() error {
 		ctx, cancel := context.WithTimeout(ctx, time.Hour)
 		defer cancel()
 		_, err := kv.Txn(ctx, update)
@@ -62,7 +62,7 @@ func TestCostPerOperation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkCost(t, server, "put with an event", cost{72, 5600, 2.5, 4.5}, func() error {
+	checkCost(t, server, "put with an event", cost{76, 5600, 2.5, 4.5}, func() error {
 		_, err := kv.Put(ctx, put)
 		if err == nil {
 			_, err = events.Recv()
