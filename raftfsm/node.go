@@ -101,7 +101,7 @@ func Open(cfg Config) (*Node, error) {
 	n.lost, n.history = &lostEntries{node: n}, &historyCheck{node: n}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.setReady = sync.OnceFunc(func() { close(n.ready) })
-	n.role = &role{cfg: &n.cfg, closed: n.ctx.Done(), calls: leadercall.Of(n)}
+	n.role = &role{cfg: &n.cfg, closed: n.ctx.Done(), calls: leadercall.Of(&n.callOwner)}
 	n.role.calls.Leader = n.Leader
 	n.role.told.Store(new(knownLeader))
 	n.disk = &diskSpeed{logs: n.logs, log: n.log}
