@@ -50,6 +50,7 @@ func TestSmallEtcdTutorial(t *testing.T) {
 		t.Errorf("got %+v, want a finding about nas", got)
 	}
 
+	checkSays(t, first.Must("limpet member add-node --output json | tr -d ' '"), `"command":"`)
 	spare.Must("cd /root && " + printedLine(t, first.Must("limpet member add-node"), "install.sh"))
 	spare.checkNeedsCertificate()
 	first.waitFinding("members-alike")

@@ -69,9 +69,10 @@ func (s jsonTypes) checkCompatible(t *testing.T, name string, release jsonTypes)
 }
 
 // notCompared has the commands that print JSON only on an installed board, or beside a second cluster. For the first
-// three, TestReleasedJSON… in their packages has the released fields. For the others, TestK3sOnThreeServers and
-// TestOwnerErrs in e2e/install have them.
-var notCompared = []string{"backup enable", "k3s setup", "k3s reset", "k3s add-node", "member rejoin"}
+// three, TestReleasedJSON… in their packages has the released fields. For the others, tests in e2e/install have them.
+var notCompared = []string{
+	"backup enable", "k3s setup", "k3s reset", "k3s add-node", "member add-node", "member rejoin",
+}
 
 // TestJSON runs every command with JSON output, of a release and of the current program, each on its own
 // member. Every key of the release must still exist, with the same type.
