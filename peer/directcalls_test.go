@@ -131,7 +131,8 @@ func TestOneOfTwoConnectionsIsSilent(t *testing.T) {
 			p := newDirectPair(t, w, func(c *Config) { c.Machine = mutingDialer{c.Machine, &muted} })
 			time.Sleep(directDialPause)
 			p.a.open.each(func(c *conn) {
-				if c.callee != 0 && name == map[bool]string{true: "gRPC", false: "direct"}[c.ownCalls] {
+				kind := map[bool]string{true: "gRPC", false: "direct"}[c.ownCalls]
+				if c.counters != nil && name == kind { // a spare connection has none
 					muted.Store(c)
 				}
 			})
