@@ -24,8 +24,8 @@ type cost [4]float64
 var costNames = [...]string{"allocations", "allocated bytes", "read calls", "write calls"}
 
 // TestCostPerOperation checks what a member allocates for one operation, and how many system calls read and write
-// for it. One client waits for each answer, so no work is shared: a busy machine can only save reads. Timers and
-// flushes add to some rounds, so the cheapest round counts. -v shows the figures.
+// for it. One client waits for each answer, so no work is shared. Timers and flushes add to some rounds, so the
+// cheapest round counts. -v shows the figures.
 func TestCostPerOperation(t *testing.T) {
 	skipUnlessLimpet(t)
 	server := proc.Start(t, proc.Limpet)
@@ -73,19 +73,28 @@ func TestCostPerOperation(t *testing.T) {
 
 func checkCost(t *testing.T, server *proc.Server, name string, bound cost, operation func() error) {
 	t.Helper()
-	const rounds, operations = 6, 300
-	least := cost{math.Inf(1), math.Inf(1), math.Inf(1), math.Inf(1)}
-	for range rounds {
-		before := costSoFar(t, server)
-		for range operations {
-			if err := operation(); err != nil {
-				t.Fatalf("%s: %v", name, err)
+	leastOf := func(soFar func(*testing.T, *proc.Server) [2]float64, rounds, operations int) [2]float64 {
+		least := [2]float64{math.Inf(1), math.Inf(1)}
+		for range rounds {
+			before := soFar(t, server)
+			for range operations {
+				if err := operation(); err != nil {
+					t.Fatalf("%s: %v", name, err)
+				}
+			}
+			for i, after := range soFar(t, server) {
+				least[i] = min(least[i], (after-before[i])/float64(operations))
 			}
 		}
-		for i, after := range costSoFar(t, server) {
-			least[i] = min(least[i], (after-before[i])/operations)
-		}
+		return least
 	}
+
+	// The question about allocations allocates, too, so it needs long rounds. Calls need short ones: the log fills its
+	// next segment with zeros, and Go's runtime wakes its poller, at times that depend on the machine's load.
+	memory := leastOf(allocationsSoFar, 6, 300)
+	calls := leastOf(callsSoFar, 400, 5)
+	least := cost{memory[0], memory[1], calls[0], calls[1]}
+
 	t.Logf("%s: %.1f of at most %v", name, least, bound)
 	for i, got := range least {
 		if got <= 0 || got > bound[i] {
@@ -94,7 +103,8 @@ func checkCost(t *testing.T, server *proc.Server, name string, bound cost, opera
 	}
 }
 
-func costSoFar(t *testing.T, server *proc.Server) cost {
+// allocationsSoFar returns the number and the bytes of the allocations.
+func allocationsSoFar(t *testing.T, server *proc.Server) [2]float64 {
 	t.Helper()
 	resp, err := http.Get("http://" + server.Client + "/debug/vars")
 	if err != nil {
@@ -105,12 +115,19 @@ func costSoFar(t *testing.T, server *proc.Server) cost {
 	if err := json.NewDecoder(resp.Body).Decode(&vars); err != nil {
 		t.Fatal(err)
 	}
-	c := cost{float64(vars.Memstats.Mallocs), float64(vars.Memstats.TotalAlloc)}
+	return [2]float64{float64(vars.Memstats.Mallocs), float64(vars.Memstats.TotalAlloc)}
+}
+
+// callsSoFar returns how many system calls have read, and how many have written.
+func callsSoFar(t *testing.T, server *proc.Server) (c [2]float64) {
+	t.Helper()
 	counts, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", server.PID()))
-	if err == nil {
-		_, err = fmt.Sscanf(string(counts), "rchar: %d\nwchar: %d\nsyscr: %f\nsyscw: %f", new(int64), new(int64), &c[2], &c[3])
-	}
 	if err != nil {
+		t.Fatal(err)
+	}
+
+	const format = "rchar: %d\nwchar: %d\nsyscr: %f\nsyscw: %f"
+	if _, err := fmt.Sscanf(string(counts), format, new(int64), new(int64), &c[0], &c[1]); err != nil {
 		t.Fatal(err)
 	}
 	return c
