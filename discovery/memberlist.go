@@ -7,6 +7,8 @@ import (
 	"net/netip"
 
 	"github.com/hashicorp/memberlist"
+
+	"limpet/internal/socket"
 )
 
 // parseAddresses checks the configured addresses, sets bind and fixedAddr, and returns the address
@@ -48,7 +50,8 @@ func (g *Gossip) parseAddresses() (netip.AddrPort, error) {
 
 // openList starts the memberlist with this epoch, which advertises addr.
 func (g *Gossip) openList(epoch uint32, addr netip.AddrPort) error {
-	machine := cmp.Or[Machine](g.cfg.Machine, &kernel{log: g.listLog})
+	dialer := net.Dialer{Control: socket.LimitSegments}
+	machine := cmp.Or[Machine](g.cfg.Machine, &kernel{Dialer: dialer, log: g.listLog})
 	tr, err := listen(machine, g.bind, g.network, g.redirectNode)
 	if err != nil {
 		return err

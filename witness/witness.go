@@ -20,6 +20,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/internal/site"
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/safefile"
 	"limpet/witness/link"
@@ -99,7 +100,7 @@ func Open(cfg Config) (_ *Witness, err error) {
 		w.volatile = disk.Memory != "" || disk.MayBeMemory || disk.NoFlush != ""
 	}
 	w.links = newLinks(w.contacts, w.serve, cfg.Logger)
-	w.links.dialer = cmp.Or[dialer](cfg.Machine, new(net.Dialer))
+	w.links.dialer = cmp.Or[dialer](cfg.Machine, &net.Dialer{Control: socket.LimitSegments})
 	w.links.start(cfg.Listener)
 	scrub := &damage.Scrub{History: w.damage, Parts: w.scrubParts, Every: cfg.ScrubEvery}
 	// Owner: links; ends with Close.

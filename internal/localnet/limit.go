@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"unicode"
+
+	"limpet/internal/socket"
 )
 
 // ErrOutsideLimit means that a connection was not made, since the Limit forbids it.
@@ -76,13 +78,13 @@ func (n *Network) AllowsAddress(address string) bool {
 	return err != nil || n.Allows(at.Addr())
 }
 
-// Dialer returns a dialer that keeps to the Limit, also for the addresses of a name.
+// Dialer returns a dialer that keeps to the Limit, also for the addresses of a name. It uses small segments.
 func (n *Network) Dialer() *net.Dialer {
-	return &net.Dialer{Control: func(_, address string, _ syscall.RawConn) error {
+	return &net.Dialer{Control: func(network, address string, c syscall.RawConn) error {
 		if !n.AllowsAddress(address) {
 			return ErrOutsideLimit
 		}
-		return nil
+		return socket.LimitSegments(network, address, c)
 	}}
 }
 
