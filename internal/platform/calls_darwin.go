@@ -101,3 +101,5 @@ func UptimeSeconds() int64 { return 0 }
 func RelaxTimers() {}
 
 func packetsOfSocket(int) Packets { return Packets{} }
+
+func flightOfSocket(int) (Flight, bool) { return Flight{}, false }

@@ -155,3 +155,19 @@ func packetsOfSocket(fd int) Packets {
 	}
 	return Packets{Sent: int32(info.Data_segs_out), Resent: int32(info.Total_retrans), Needless: int32(info.Dsack_dups)}
 }
+
+// flightOfSocket reads struct tcp_info, which has the shortest round trip since Linux 4.6.
+func flightOfSocket(fd int) (Flight, bool) {
+	info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
+	if err != nil || info.Min_rtt == 0 {
+		return Flight{}, false
+	}
+
+	unacknowledged, err := unix.IoctlGetUint32(fd, unix.SIOCOUTQ)
+	return Flight{
+		Unacknowledged:    int(unacknowledged),
+		CongestionWindow:  int(info.Snd_cwnd * info.Snd_mss),
+		RoundTrip:         time.Duration(info.Rtt) * time.Microsecond,
+		ShortestRoundTrip: time.Duration(info.Min_rtt) * time.Microsecond,
+	}, err == nil
+}

@@ -37,6 +37,7 @@ type pipe struct {
 	resumesAt  time.Time // when the last packet that was lost is sent with success
 	waitsSince time.Time // when that wait began
 	packets    platform.Packets
+	flight     flight
 }
 
 // segment is a part of what was written. It can be read when it has arrived, and all before it were read.
@@ -49,8 +50,11 @@ func (p *pipe) isFull() bool { return p.bytes >= cmp.Or(p.limit, bufferBytes) }
 
 func (p *pipe) sendLocked(data []byte, delay time.Duration) {
 	s := segment{data: bytes.Clone(data)}
-	if !p.line.cut {
+	if p.line.carriesSegments(len(data)) {
 		s.arrives = p.line.send(len(data)).Add(delay + p.resendTimeLocked(len(data)))
+		if p.line.Uplink != nil {
+			p.flight.noteSent(len(data), s.arrives.Add(p.line.delay()))
+		}
 	}
 	p.segments = append(p.segments, s)
 	p.bytes += len(data)
@@ -60,7 +64,7 @@ func (p *pipe) sendLocked(data []byte, delay time.Duration) {
 // resendLocked sends the segments that a cut has dropped.
 func (p *pipe) resendLocked() {
 	for i, s := range p.segments {
-		if s.arrives.IsZero() && !p.line.cut {
+		if s.arrives.IsZero() && p.line.carriesSegments(len(s.data)) {
 			p.segments[i].arrives = p.line.send(len(s.data))
 		}
 	}
@@ -194,6 +198,9 @@ func (c *conn) Write(b []byte) (n int, err error) {
 			waitLocked(c.out.changed, resetAt, c.writeDeadline)
 		default:
 			part := b[n:min(len(b), n+segmentBytes)]
+			if c.out.line.Uplink != nil {
+				part = part[:min(len(part), uplinkSegmentBytes)]
+			}
 			c.out.sendLocked(part, fault.Delay)
 			n += len(part)
 		}

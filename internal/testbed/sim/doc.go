@@ -29,6 +29,7 @@
 //   - SQLite has a point for each read, commit and checkpoint, but not for the system calls within them. The
 //     syncs with which it creates a file take no time.
 //   - TCP has no congestion control, and loses no acknowledgement. An Outage spares what is already on the line.
+//   - An Uplink drops no packet, and delays neither acknowledgements nor the first packets of a connection.
 //   - Only a LANHost has broadcasts. There is no DNS and no TCP keepalive. A connection that is cut stays open until
 //     one side closes it.
 //

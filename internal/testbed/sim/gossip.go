@@ -85,7 +85,8 @@ func (s *gossipSockets) WriteTo(b []byte, address string) (time.Time, error) {
 	if other == nil || s.host.killed {
 		return time.Now(), nil
 	}
-	if line := n.lineLocked(route{s.host.ip, other.ip}); !line.cut && !line.loses(time.Now()) {
+	line := n.lineLocked(route{s.host.ip, other.ip})
+	if line.carries(udpHeaderBytes+len(b)) && !line.loses(time.Now()) {
 		from := netip.AddrPortFrom(s.host.sourceFor(to.Addr()), s.bind.Port())
 		packet := &memberlist.Packet{Buf: bytes.Clone(b), From: net.UDPAddrFromAddrPort(from)}
 		packet.Timestamp = line.send(len(b))

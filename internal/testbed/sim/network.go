@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"limpet/internal/socket"
 )
 
 // DefaultDelay is the delay of a line that was not set. Since it is not zero, the clock advances while a client
@@ -19,6 +21,8 @@ type Line struct {
 	BytesPerSecond int           // shared by all connections; 0: no limit
 	Jitter         time.Duration // the mean of a further, random delay
 	Loss           float64       // the share of the packets that are lost
+	Uplink         *Uplink       // nil: none
+	MTU            int           // larger packets vanish; 0: no limit
 }
 
 // Network connects hosts. All methods of this package may be called concurrently.
@@ -156,7 +160,28 @@ func (l *line) send(bytes int) time.Time {
 	}
 	l.busyUntil = sent
 	l.sent += int64(bytes)
+
+	if l.Uplink != nil {
+		sent = latest(sent, l.Uplink.pass(bytes))
+	}
 	return sent.Add(l.delay() + l.jitter())
+}
+
+// The sizes of the headers, over IPv6.
+const (
+	tcpHeaderBytes = 60
+	udpHeaderBytes = 48
+)
+
+// carries reports whether a packet of so many bytes, with its headers, can pass.
+func (l *line) carries(bytes int) bool {
+	fits := l.MTU == 0 || bytes <= l.MTU
+	return fits && !l.cut
+}
+
+// carriesSegments reports whether so many bytes of a connection can pass. All use the small segments of members.
+func (l *line) carriesSegments(bytes int) bool {
+	return l.carries(tcpHeaderBytes + min(bytes, socket.MaxSegmentBytes))
 }
 
 func (l *line) delay() time.Duration {

@@ -262,3 +262,22 @@ func TestPoorLines(t *testing.T) {
 		})
 	}
 }
+
+func TestMTU(t *testing.T) {
+	for mtu, wantErr := range map[int]error{1280: nil, 1279: os.ErrDeadlineExceeded} {
+		Run(t, func(t *testing.T, network *Network) {
+			a, b := network.Host("10.0.0.1"), network.Host("10.0.0.2")
+			network.SetLine(a, b, Line{MTU: mtu})
+			client, server := connect(t, a, b)
+			write(t, client, "small")
+			if got, err := read(server); got != "small" {
+				t.Errorf("MTU %d: got %q and %v, want the small packet", mtu, got, err)
+			}
+
+			write(t, client, string(make([]byte, 5000)))
+			if _, err := read(server); !errors.Is(err, wantErr) {
+				t.Errorf("MTU %d: got %v for a large write, want %v", mtu, err, wantErr)
+			}
+		})
+	}
+}

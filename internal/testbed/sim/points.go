@@ -150,7 +150,7 @@ func mountOf(path string) (_ *Host, file string) {
 // reachSend returns the fault of a write of so many bytes.
 func (c *conn) reachSend(bytes int) Fault {
 	from, to := c.host, c.other.host
-	if from == to || !from.hasPoints.Load() || !to.hasPoints.Load() {
+	if bytes == 0 || from == to || !from.hasPoints.Load() || !to.hasPoints.Load() {
 		return Fault{}
 	}
 	p := Point{Host: from, Kind: SendSmall, Operation: "send a small packet"}
