@@ -3,14 +3,27 @@ package backup
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"sync/atomic"
+	"time"
 
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 )
 
 // largeUpload is the size from which the content of an upload costs more than a new connection.
 const largeUpload = 8 << 10
+
+// dialBucket makes a paced connection, since uploads share the uplink with raft. The times are those of minio-go.
+func dialBucket(ctx context.Context, network, address string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: 30 * time.Second, KeepAlive: 30 * time.Second, Control: socket.LimitSegments}
+	c, err := dialer.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return socket.Wrap(c), nil
+}
 
 // bucketTransport reports the bytes of requests and responses as the progress of their context.
 type bucketTransport struct {

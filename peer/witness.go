@@ -40,7 +40,7 @@ func (p *Port) DialWitness(ctx context.Context, addr string) (WitnessConn, error
 	if c == nil {
 		return WitnessConn{}, net.ErrClosed
 	}
-	t := tls.Client(raw, p.cfg.WitnessTLS)
+	t := tls.Client(c.Conn, p.cfg.WitnessTLS)
 	if err := c.startTLS(ctx, t); err != nil {
 		_ = c.Close()
 		return WitnessConn{}, err

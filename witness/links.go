@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/witness/link"
 )
@@ -184,7 +185,7 @@ func (l *links) run(conn net.Conn, dialed *target) error {
 	if dialed == nil {
 		side = tls.Server
 	}
-	secure := side(countedConn{conn, l}, l.contacts.current.Load().tls)
+	secure := side(countedConn{socket.Wrap(conn), l}, l.contacts.current.Load().tls)
 	_ = conn.SetDeadline(time.Now().Add(connectTimeout)) // fails only if the handshake fails, too
 	if err := secure.Handshake(); err != nil {
 		return err

@@ -1,4 +1,4 @@
-// Package socket answers: how is a connection read and written with little CPU time?
+// Package socket answers: how is a connection read and written with little CPU time, and without harm to its link?
 //
 // The system calls of a socket never block, so they need not be announced to Go's scheduler. An announced call wakes
 // the runtime's monitor thread, which costs an idle process more than the call.
@@ -54,12 +54,17 @@ func New(c net.Conn) *Conn {
 	return s
 }
 
-// Wrap is like New, but returns other connections as they are.
+// Wrap is like New, but keeps other connections. The writes to another machine are paced: see pace.go.
 func Wrap(c net.Conn) net.Conn {
+	wrapped := c
 	if s := New(c); s != nil {
-		return s
+		wrapped = s
 	}
-	return c
+
+	if needsPacing(c) {
+		return &pacedConn{Conn: wrapped, raw: c, window: 2 * minWindow}
+	}
+	return wrapped
 }
 
 func (c *call) do(trap, fd uintptr) {

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"limpet/internal/memory"
-	"limpet/wire"
 )
 
 // prefixConn returns the bytes again that were read to find out the protocol.
@@ -66,18 +65,20 @@ func newGRPCConn(c *prefixConn, received, sent *atomic.Int64) net.Conn {
 	if p, ok := c.Conn.(*prefixConn); ok && len(p.prefix) == 0 {
 		counted.Conn = p.Conn
 	}
-	socket := wire.NewSocket(counted.Conn)
-	if socket == nil {
-		return counted
+
+	if socket, ok := counted.Conn.(tryWriter); ok {
+		return countedSocket{counted, socket}
 	}
-	counted.Conn = socket
-	return countedSocket{counted, socket}
+	return counted
 }
+
+// tryWriter is a connection that can write without waiting.
+type tryWriter interface{ TryWrite(p []byte) int }
 
 // countedSocket is a countedConn without TLS, which can be written without waiting.
 type countedSocket struct {
 	*countedConn
-	socket *wire.Socket
+	socket tryWriter
 }
 
 // TryWrite is wire.Socket.TryWrite.

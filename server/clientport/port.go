@@ -223,9 +223,11 @@ func (p *Port) notingOffer(offersHTTP1 *bool) *tls.Config {
 // endTLS does the handshake if c speaks TLS, and returns the decrypted connection. If c does not speak
 // TLS, the state is nil. The deadline of c limits the handshake.
 func endTLS(c net.Conn, l *Listener, cfg *tls.Config) (net.Conn, *tls.ConnectionState, error) {
+	c = socket.Wrap(c)
 	if !l.tls {
 		return c, nil, nil
 	}
+
 	var first []byte
 	if l.plain {
 		first = make([]byte, 1)
@@ -236,7 +238,7 @@ func endTLS(c net.Conn, l *Listener, cfg *tls.Config) (net.Conn, *tls.Connection
 			return &prefixConn{Conn: c, prefix: first}, nil, nil
 		}
 	}
-	t := tls.Server(&prefixConn{Conn: socket.Wrap(c), prefix: first}, cfg)
+	t := tls.Server(&prefixConn{Conn: c, prefix: first}, cfg)
 	if err := t.Handshake(); err != nil {
 		return nil, nil, err
 	}

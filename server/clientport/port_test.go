@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/platform"
+	"limpet/internal/socket"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/server/servertest"
 	"limpet/testtime"
@@ -395,9 +396,9 @@ func TestLostClientIsClosed(t *testing.T) {
 	linuxtest.Need(t, "TCP_USER_TIMEOUT")
 	p := openPort(t)
 	p.dial(string(http2Preface))
-	grpc := p.accept(p.GRPC).(countedSocket).socket.Conn
+	grpc := p.accept(p.GRPC).(countedSocket).socket.(*socket.Conn).Conn
 	p.dial("GET / HTTP/1.1\r\n\r\n")
-	http := p.accept(p.HTTP).(*prefixConn).Conn
+	http := p.accept(p.HTTP).(*prefixConn).Conn.(*socket.Conn).Conn
 	for want, c := range map[int]net.Conn{7000: grpc, 0: http} {
 		raw, err := c.(*net.TCPConn).SyscallConn()
 		if err != nil {
