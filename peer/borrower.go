@@ -19,7 +19,7 @@ type lender struct {
 	conns     chan *conn // the unused ones
 	instance  uint64     // Hello.Instance of the process that lent the newest one
 	needsTLS  bool       // it has lent by Lend, and could not be called since then
-	nextUntil time.Time  // until then, a spare connection is probably on its way
+	nextUntil time.Time  // until then, a spare connection is probably on its way; zero if the process has ended
 	lastLent  time.Time
 }
 
@@ -93,9 +93,10 @@ func (b *borrower) update(id uint64, change func(*lender)) {
 }
 
 // borrow returns a connection that member id has lent. It waits for one only if the member is expected to make it.
-func (b *borrower) borrow(ctx context.Context, id uint64, purpose Purpose) (*conn, error) {
+// isOnlyWay means that the member's addresses did not work last time.
+func (b *borrower) borrow(ctx context.Context, id uint64, purpose Purpose, isOnlyWay bool) (*conn, error) {
 	for {
-		c := b.lender(id).next(ctx)
+		c := b.lender(id).next(ctx, isOnlyWay)
 		if c == nil {
 			return nil, errNothingLent
 		}
@@ -113,14 +114,16 @@ func (b *borrower) borrow(ctx context.Context, id uint64, purpose Purpose) (*con
 	}
 }
 
-func (l lender) next(ctx context.Context) *conn {
+func (l lender) next(ctx context.Context, isOnlyWay bool) *conn {
 	select {
 	case c := <-l.conns:
 		return c
 	default:
 	}
+
 	patience := time.Until(l.nextUntil)
-	if l.needsTLS {
+	mayBeInOutage := isOnlyWay && !l.nextUntil.IsZero()
+	if l.needsTLS || mayBeInOutage {
 		patience = greetingTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)

@@ -127,7 +127,8 @@ func (p *Port) withLent(id uint64, addrs []string) []string {
 	case from.needsTLS:
 		before = 0
 	case p.Route(id).Borrowed:
-		before = 1
+		// A router that has reconnected has forgotten the spare connection. The second attempt takes its replacement.
+		return slices.Insert(slices.Clone(addrs), min(1, len(addrs)), lentAddr, lentAddr)
 	}
 	return slices.Insert(slices.Clone(addrs), min(before, len(addrs)), lentAddr)
 }
@@ -143,7 +144,7 @@ func (p *Port) spareDelay(id uint64) time.Duration {
 
 // greetOverLent exchanges greetings over a connection that member id has lent.
 func (p *Port) greetOverLent(ctx context.Context, purpose Purpose, id uint64) greetResult {
-	c, err := p.borrower.borrow(ctx, id, purpose)
+	c, err := p.borrower.borrow(ctx, id, purpose, p.Route(id).Borrowed)
 	if err != nil {
 		return greetResult{err: err}
 	}

@@ -107,19 +107,41 @@ func TestOldPrefixEnds(t *testing.T) {
 	})
 }
 
+// TestRouterForgetsAllConnections has a follower that cannot be called. Its spare connections are dead, too.
+func TestRouterForgetsAllConnections(t *testing.T) {
+	const limit = 2500 * time.Millisecond
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newAddressStory(t, network, layouts[4], 1)
+		defer s.end()
+		s.begin(false)
+		s.setLines(nil, wifi)
+		b := s.boards[2]
+		w := s.writeSteadily(b)
+		defer w.stop()
+
+		for _, millis := range []time.Duration{1000, 1000, 2000, 4000, 7000, 12000} {
+			time.Sleep(3*time.Second + upTo(s.random, time.Second))
+			b.host.SetInterfaces()
+			time.Sleep(millis * time.Millisecond)
+			b.host.SetInterfaces(s.interfaces(b)...)
+
+			took := w.await(s.story)
+			t.Logf("%v after an outage of %d ms", took, millis)
+			if took > limit {
+				s.violation("the first write came %v after an outage of %d ms", took, millis)
+			}
+		}
+	})
+}
+
 // TestSlowLinkInterruptsNoDatabase has a link that is so full that pings are late, and new connections are made.
 func TestSlowLinkInterruptsNoDatabase(t *testing.T) {
 	onShapes(t, func(s *story) {
 		leader, followers := s.roles()
 		behind := followers[0]
 		s.kill(behind)
-		random := rand.NewChaCha8([32]byte{})
-		for i := range 16 {
-			value := make([]byte, 256<<10)
-			_, _ = random.Read(value) // never fails
-			put := &pb.PutRequest{Key: fmt.Append(nil, "large", i), Value: value}
-			membertest.Must(s.t, membertest.ErrorOf(pb.NewKVClient(leader.conn).Put(s.clientsCtx, put)))
-		}
+		s.putRandom(leader, 4<<20)
 
 		s.setLines(behind, sim.Line{Delay: 20 * time.Millisecond, BytesPerSecond: 30 << 10})
 		s.start(behind)
@@ -127,4 +149,16 @@ func TestSlowLinkInterruptsNoDatabase(t *testing.T) {
 			return s.do(s.clientsCtx, behind, call{kind: put, key: "k0"}).answered
 		})
 	}, "three")
+}
+
+// putRandom stores so many bytes that cannot be compressed.
+func (s *story) putRandom(at *board, bytes int) {
+	const valueBytes = 256 << 10
+	random := rand.NewChaCha8([32]byte{})
+	for i := range bytes / valueBytes {
+		value := make([]byte, valueBytes)
+		_, _ = random.Read(value) // never fails
+		put := &pb.PutRequest{Key: fmt.Append(nil, "large", i), Value: value}
+		membertest.Must(s.t, membertest.ErrorOf(pb.NewKVClient(at.conn).Put(s.clientsCtx, put)))
+	}
 }
