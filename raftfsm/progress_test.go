@@ -74,27 +74,6 @@ func TestLeaderWithoutProgressHandsOver(t *testing.T) {
 	}
 }
 
-// TestIdleLeaderFindsThatLargePacketsAreLost matters since the entries of other members would not even reach it.
-func TestIdleLeaderFindsThatLargePacketsAreLost(t *testing.T) {
-	t.Parallel()
-	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		c := newCluster(t, network, 3, nil)
-		c.mountAll()
-		leader, follower := c.leaderAndFollower()
-		term := leader.Term()
-		follower.host.Inject(sim.Fault{At: isLargePacket, Delay: sim.Forever})
-		time.Sleep(time.Minute)
-		leader.wantToLead(term)
-
-		follower.host.Mend()
-		leader.host.Inject(sim.Fault{At: isLargePacket, Delay: sim.Forever})
-		time.Sleep(5 * time.Second)
-		if c.leader() == leader {
-			t.Error("the member still leads")
-		}
-	})
-}
-
 func TestNoElectionsIfAllAreSlow(t *testing.T) {
 	for name, slowDown := range map[string]func(p *peerMember, by time.Duration){
 		"log":   func(p *peerMember, by time.Duration) { p.host.SetDiskTime(by) },

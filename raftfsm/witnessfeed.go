@@ -16,6 +16,8 @@ import (
 const (
 	// witnessProbePause is the time between two tests of the line with a large packet, while a board is away.
 	witnessProbePause = 10 * time.Second
+	// witnessProbeBytes fills a packet. A witness of v0.8.0 or earlier makes its connections without small segments.
+	witnessProbeBytes = 1600
 	// witnessIdleHeartbeat is the time between two heartbeats to a witness that is not needed.
 	witnessIdleHeartbeat = 2 * time.Second
 	// witnessTrimPause and witnessIdlePause are the least times between two new bases of a witness: if it has
@@ -213,7 +215,7 @@ func (f *witnessFeed) noteBoards(boards boardProgress, last uint64) (haveChanged
 // probe sends a large packet. The boards may be away because this member's line drops these. Then it must lose the
 // witness, too.
 func (f *witnessFeed) probe() error {
-	if err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, transport.ProbeBytes)}); err != nil {
+	if err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, witnessProbeBytes)}); err != nil {
 		return err
 	}
 	f.probed = time.Now()

@@ -63,8 +63,8 @@ func exactly(at sim.Point) func(sim.Point) bool {
 	return func(p sim.Point) bool { return p == at }
 }
 
-// sameDevice selects the points that a lasting fault takes along. A link that loses large packets may still carry
-// small ones, and a card that cannot be written may still be read. The opposite does not happen.
+// sameDevice selects the points that a lasting fault takes along. A card that cannot be written may still be read. The
+// opposite does not happen. A link fails as a whole, since the segments of members fit into each supported MTU.
 func (r *trial) sameDevice(at sim.Point) func(sim.Point) bool {
 	return func(p sim.Point) bool {
 		isSameDisk := p.IsOnDisk() && (!r.hasTwoDisks || isInLog(p) == isInLog(at))
@@ -73,10 +73,8 @@ func (r *trial) sameDevice(at sim.Point) func(sim.Point) bool {
 			return isSameDisk
 		case sim.Write:
 			return isSameDisk && isWrite(p)
-		case sim.SendSmall:
+		case sim.SendSmall, sim.SendLarge:
 			return p.IsSend()
-		case sim.SendLarge:
-			return p.Kind == sim.SendLarge
 		}
 		return p == at
 	}

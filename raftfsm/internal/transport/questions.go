@@ -17,7 +17,7 @@ import (
 //	 1      1     Kind
 //	 2      8     Stalled in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
-//	18            for CanFollow, padding; for Candidacy, Term in 8 bytes, big-endian;
+//	18            for CanFollow, padding (up to v0.8.0); for Candidacy, Term in 8 bytes, big-endian;
 //	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise, and a 1 if mayOverlap (since v0.8.0);
 //	              then guardMark
 //
@@ -39,7 +39,7 @@ type QuestionKind byte
 
 const (
 	noQuestion QuestionKind = iota // an ordinary heartbeat
-	// CanFollow asks whether the member stores and applies entries. The question and a yes have ProbeBytes each.
+	// CanFollow asks whether the member stores and applies entries.
 	CanFollow
 	// CanLead asks whether the member could lead a quorum without the caller.
 	CanLead
@@ -50,9 +50,6 @@ const (
 )
 
 const (
-	// ProbeBytes is more than a packet of Ethernet carries. A line with a wrong MTU drops only packets that are full.
-	ProbeBytes = 1600
-
 	questionVersion = 1
 	questionBytes   = 18
 )
@@ -77,7 +74,7 @@ func encodeQuestion(q Question, applied uint64) []byte {
 			b = append(b, 1)
 		}
 	}
-	return append(b, q.padding()...)
+	return b
 }
 
 func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
@@ -94,13 +91,6 @@ func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 		q.mayOverlap = len(rest) > 8 && rest[8] == 1
 	}
 	return q, binary.BigEndian.Uint64(b[10:]), true
-}
-
-func (q Question) padding() []byte {
-	if q.Kind == CanFollow {
-		return make([]byte, ProbeBytes)
-	}
-	return nil
 }
 
 // Ask reports whether a member says yes. While it has not answered one CanFollow, the next ones fail at once: each
@@ -164,7 +154,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
 		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)
 	case q.Kind <= Candidacy && t.cfg.Answer(raft.ServerID(req.ID), q):
-		rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: q.padding()}}, nil)
+		rpc.Respond(new(raft.AppendEntriesResponse), nil)
 	default:
 		rpc.Respond(nil, errCannot)
 	}
