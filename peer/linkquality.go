@@ -54,7 +54,7 @@ func (s *connSet) samplePackets(ctx context.Context) {
 		sums := make(map[*memberCounters]platform.Packets)
 		s.each(func(c *conn) {
 			now := platform.PacketsOf(c.raw)
-			if c.counters == nil || now == (platform.Packets{}) {
+			if c.counters == nil || now.Sent == 0 { // Linux before 4.6 counts only the resent packets
 				return
 			}
 

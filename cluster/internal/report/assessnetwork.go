@@ -44,7 +44,9 @@ func (m *MemberReport) setbacks() raftfsm.Setbacks {
 // linkFaults returns what is wrong with a link, by the facts from both ends; empty if it is good.
 func linkFaults(there, back peer.LinkQuality) string {
 	var faults []string
-	percent := 100 * float64(there.LostPackets+back.LostPackets) / float64(max(there.Packets+back.Packets, 1))
+	// v0.8.0 reports lost packets also if its kernel counts no sent ones.
+	lost := min(there.LostPackets, there.Packets) + min(back.LostPackets, back.Packets)
+	percent := 100 * float64(lost) / float64(max(there.Packets+back.Packets, 1))
 	if percent >= lossyPercent && max(there.LossySamples, back.LossySamples) >= manyLossySamples {
 		faults = append(faults, fmt.Sprintf("has lost %.0f %% of its packets", percent))
 	}

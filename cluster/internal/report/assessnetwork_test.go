@@ -1,0 +1,43 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"limpet/internal/finding"
+	"limpet/peer"
+)
+
+// links has what one member knows of its link to another. The key "ab" is the link from a to b.
+type links map[string]peer.LinkQuality
+
+var lossy = peer.LinkQuality{Packets: 100, LostPackets: 5, LossySamples: manyLossySamples}
+
+func (l links) findings() finding.List {
+	r := new(Report)
+	for _, name := range []string{"a", "b", "c", "d"} {
+		h := &Health{Links: links{}}
+		for ends, quality := range l {
+			if to, isOwn := strings.CutPrefix(ends, name); isOwn {
+				h.Links[to] = quality
+			}
+		}
+		r.Members = append(r.Members, MemberReport{ID: name, Name: name, Health: h})
+	}
+
+	r.assessLinks()
+	return r.Findings
+}
+
+func TestKernelThatCountsNoSentPackets(t *testing.T) {
+	old := peer.LinkQuality{LostPackets: 4, LossySamples: manyLossySamples}
+	for _, l := range []links{{"ab": old}, {"ab": old, "ba": old}, {"ab": {Packets: 100}, "ba": old}} {
+		if got := l.findings(); len(got) > 0 {
+			t.Errorf("%v: got %v, want no finding", l, got)
+		}
+	}
+
+	if got := (links{"ab": old, "ba": lossy}).findings(); len(got) != 1 || !strings.Contains(got[0].Text, " 5 %") {
+		t.Errorf("got %v, want the loss that b has counted", got)
+	}
+}
