@@ -49,7 +49,7 @@ type memberView struct {
 	Console                        string        // URL; empty if other machines cannot reach it
 	Address                        string        // of its peer port: the one in use, or else the advertised one
 	Level                          finding.Level // of the worst finding about it
-	Self                           bool
+	Self, HasPoorLinks             bool
 }
 
 func (q *request) clusterPage() (*page, error) {
@@ -104,6 +104,8 @@ func (q *request) charts(r *cluster.Report, quota int64) *chartsView {
 func newMemberView(r *cluster.Report, m cluster.MemberReport) memberView {
 	v := memberView{Name: cmp.Or(m.Name, m.ID), ID: m.ID, Role: m.Role, State: m.State(), Version: cmp.Or(m.Version, "–"), Lag: "–", Contact: "–", Disk: "–", Self: m.ID == r.Member}
 	v.Level = levelOf(r, func(f finding.Finding) bool { return f.Member == v.Name })
+	isPoorLink := func(f finding.Finding) bool { return f.Member == v.Name && finding.PoorLink.Matches(f) }
+	v.HasPoorLinks = slices.ContainsFunc(r.Findings, isPoorLink)
 	v.Address = m.Address
 	if advertised, err := url.Parse(cmp.Or(m.PeerURLs...)); err == nil && v.Address == "" {
 		v.Address = advertised.Host

@@ -150,6 +150,19 @@ func TestMemberWithAProblemIsNotOK(t *testing.T) {
 	}
 }
 
+func TestPoorLinksAreOnTheCardOfTheirMember(t *testing.T) {
+	r := &cluster.Report{Findings: finding.List{finding.PoorLink.About("attic", "Only a note.")}}
+	for name, want := range map[string]bool{"attic": true, "other": false} {
+		member := newMemberView(r, cluster.MemberReport{Name: name, Answers: true})
+		p := &page{Data: &clusterView{Report: r, Members: []memberView{member}, Charts: new(chartsView)}}
+		var html strings.Builder
+		err := templates().ExecuteTemplate(&html, "cluster.html", p)
+		if got := strings.Contains(html.String(), "poor links"); err != nil || got != want {
+			t.Errorf("%s: got %v, %v, want %v", name, got, err, want)
+		}
+	}
+}
+
 func TestNoAdviceToEnableABackupThatIsEnabled(t *testing.T) {
 	var html strings.Builder
 	p := &page{Data: &clusterView{Report: &cluster.Report{Backup: new(txn.Backup)}, Charts: new(chartsView)}}

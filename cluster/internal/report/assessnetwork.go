@@ -62,6 +62,7 @@ func linkFaults(there, back peer.LinkQuality) string {
 func (r *Report) assessLinks() {
 	var sentences []string
 	var costsElections, costsWrites bool
+	poorLinks := make(map[string]int) // by the name of a member
 	for i := range r.Members {
 		for j := range i {
 			a, b := &r.Members[j], &r.Members[i]
@@ -71,6 +72,8 @@ func (r *Report) assessLinks() {
 			}
 
 			sentences = append(sentences, fmt.Sprintf("The link between %s and %s %s.", a.label(), b.label(), faults))
+			poorLinks[a.label()]++
+			poorLinks[b.label()]++
 			for _, s := range []raftfsm.Setbacks{a.setbacks(), b.setbacks()} {
 				costsElections = costsElections || slices.Contains(s.LostLeadership, raftfsm.LostQuorum)
 				costsWrites = costsWrites || s.HasLateWrites
@@ -79,6 +82,14 @@ func (r *Report) assessLinks() {
 	}
 	if len(sentences) == 0 {
 		return
+	}
+
+	var shared, where string
+	for name, count := range poorLinks {
+		if count > 1 && count == len(sentences) { // a single link does not show which end has the fault
+			shared = name
+			where = " of " + name
+		}
 	}
 
 	kind := finding.PoorLink
@@ -90,7 +101,7 @@ func (r *Report) assessLinks() {
 		kind = kind.At(finding.Warning)
 		sentences = append(sentences, "Writes have timed out.")
 	}
-	r.add(kind.New("The network was poor in the last five minutes. " + strings.Join(sentences, " ")))
+	r.add(kind.About(shared, "The network"+where+" was poor in the last five minutes. "+strings.Join(sentences, " ")))
 }
 
 // assessElections reports frequent changes of the leader. A former leader knows the cause, unless it has restarted.

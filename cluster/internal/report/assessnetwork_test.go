@@ -41,3 +41,20 @@ func TestKernelThatCountsNoSentPackets(t *testing.T) {
 		t.Errorf("got %v, want the loss that b has counted", got)
 	}
 }
+
+func TestPoorLinksThatShareANode(t *testing.T) {
+	for _, c := range []struct {
+		links links
+		want  string
+	}{
+		{links{"ab": lossy}, ""},
+		{links{"ab": lossy, "bc": lossy}, "b"},
+		{links{"ad": lossy, "bd": lossy, "dc": lossy}, "d"},
+		{links{"ab": lossy, "cd": lossy}, ""},
+		{links{"ab": lossy, "bc": lossy, "ca": lossy}, ""},
+	} {
+		if got := c.links.findings(); len(got) != 1 || got[0].Member != c.want {
+			t.Errorf("%v: got %v, want one finding about %q", c.links, got, c.want)
+		}
+	}
+}
