@@ -217,9 +217,6 @@ func (c *peerClient) askRaw(ctx context.Context, to target, method string, req a
 // have no working address of each other, while a third one has met both. It also asks at the hosts of --join and at
 // those that gossip has tried, which may be behind NAT.
 func (c *peerClient) findAddresses(ctx context.Context) {
-	if c.self.cfg.Gossip == nil {
-		return
-	}
 	var candidates []string
 	for _, at := range c.self.cfg.Join {
 		candidates = append(candidates, replacePort(at, c.self.cfg.PeerPort))

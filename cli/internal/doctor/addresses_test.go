@@ -1,0 +1,48 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"limpet/internal/testbed/membertest"
+	"limpet/internal/testbed/sim"
+	"limpet/server"
+)
+
+// startOrPanic starts members. A member that finds no leader would otherwise wait for ever.
+func startOrPanic(t *testing.T, cfgs ...server.Config) []*membertest.Member {
+	defer time.AfterFunc(5*time.Minute, func() { panic(t.Name() + ": a member finds no leader") }).Stop()
+	return membertest.StartAll(t, cfgs...)
+}
+
+// TestThirdMemberTellsNewAddresses has no token, and so no gossip. Only m1 keeps its address, and it does not lead.
+func TestThirdMemberTellsNewAddresses(t *testing.T) {
+	onThreeMembers(t, func(t *testing.T, network *sim.Network, members []*membertest.Member) {
+		startAt := func(cfg server.Config, ip string) *membertest.Member {
+			cfg.Machine = network.Host(ip)
+			cfg.InitialCluster = strings.Replace(cfg.InitialCluster, cfg.ListenPeerURLs[0], "http://"+ip+":2380", 1)
+			cfg.ListenPeerURLs = []string{"http://" + ip + ":2380"}
+			cfg.AdvertisePeerURLs = cfg.ListenPeerURLs
+			cfg.ListenClientURLs = []string{"http://" + ip + ":2379"}
+			cfg.AdvertiseClientURLs = cfg.ListenClientURLs
+			return startOrPanic(t, cfg)[0]
+		}
+		members[2].Stop()
+		members[1].Stop()
+
+		leader := startAt(members[1].Config, "10.0.0.12")
+		leader.Put("k", "v")
+		if leader.Status().Leader != leader.ID() {
+			move := &pb.MoveLeaderRequest{TargetID: leader.ID()}
+			_, err := pb.NewMaintenanceClient(members[0].Conn).MoveLeader(t.Context(), move)
+			membertest.Must(t, err)
+		}
+
+		last := startAt(members[2].Config, "10.0.0.13")
+		await(t, last, healthy)
+		last.Put("k", "w")
+	})
+}
