@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
 	"limpet/internal/events"
+	"limpet/internal/localnet"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -106,6 +108,7 @@ type contact struct {
 	knownSince time.Time
 	wasHeard   bool
 	damper     *events.Damper
+	lacksCause bool // its loss was logged with a timeout as the reason
 }
 
 // run looks every second, until ctx ends.
@@ -186,25 +189,39 @@ func (t *contactTracker) trackAnswer(m *txn.Member, c *contact, limit time.Durat
 	if m.Witness {
 		l := t.peers.witnesses.lookup(m.ID)
 		answers = l != nil && l.Silence() < limit
+		t.peers.lastAnswers.note(m.ID, time.Now(), answers)
 	}
 	c.wasHeard = c.wasHeard || answers
 	if !c.wasHeard && time.Since(c.knownSince) < firstContactTimeout {
 		return
 	}
+
+	// An attempt to connect may fail seconds after the loss was reported. Until then, only a timeout is known.
+	reason := t.peers.linkTo(m).Contact
+	if reason == "" || reason == localnet.InContact {
+		reason = localnet.TimedOut
+	}
+	isTimeout := strings.HasSuffix(reason, localnet.TimedOut)
+
 	switch suffix, isDue := c.damper.Observe(strconv.FormatBool(answers)); {
 	case isDue && answers:
+		c.lacksCause = false
 		t.report(memberFound, c, suffix)
 	case isDue:
-		t.report(memberLost, c, suffix)
+		c.lacksCause = isTimeout
+		t.report(memberLost, c, suffix, "reason", reason)
+	case c.lacksCause && !isTimeout:
+		c.lacksCause = false
+		t.self.log.Warn("a member still does not answer", "name", c.name, "member", hex(c.id), "reason", reason)
 	}
 }
 
-// report logs a change of c, and adds it to the events. suffix is that of a Damper.
-func (t *contactTracker) report(change contactChange, c *contact, suffix string) {
+// report logs a change of c, and adds it to the events. suffix is that of a Damper. attrs are only for the log.
+func (t *contactTracker) report(change contactChange, c *contact, suffix string, attrs ...any) {
 	log := t.self.log.Info
 	if change.isProblem {
 		log = t.self.log.Warn
 	}
-	log(change.message+suffix, "name", c.name, "member", hex(c.id))
+	log(change.message+suffix, append([]any{"name", c.name, "member", hex(c.id)}, attrs...)...)
 	t.self.cfg.Events.Add(change.kind, change.isProblem, fmt.Sprintf(change.text, c.name)+suffix)
 }

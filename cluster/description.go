@@ -1,16 +1,15 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
@@ -302,13 +301,10 @@ func readDescription(data []byte) (*Description, error) {
 	return d, nil
 }
 
-// failureReason returns in words why no member answered at an address. Errors that may alternate
-// have the same text, since each change is logged.
+// failureReason returns in words why no member answered at an address. The text has no details that change between
+// attempts, since each change is logged.
 func failureReason(err error) string {
-	var (
-		host x509.HostnameError
-		dns  *net.DNSError
-	)
+	var host x509.HostnameError
 	switch {
 	case errors.Is(err, peer.ErrEtcd):
 		return peer.ErrEtcd.Error()
@@ -320,18 +316,8 @@ func failureReason(err error) string {
 		return "it and this member do not accept each other's certificates: the log says why"
 	case errors.Is(err, peer.ErrSilent):
 		return othertoken.SilentPeer
-	case localnet.NeedsMDNS(err):
-		return localnet.NoMDNS
-	case errors.As(err, &dns) && dns.IsNotFound:
-		return "there is no such host"
-	case errors.As(err, &dns):
-		return "the name could not be looked up"
-	case errors.Is(err, localnet.ErrOutsideLimit):
-		return localnet.ErrOutsideLimit.Error()
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nothing listens there"
 	}
-	return "no answer"
+	return cmp.Or(localnet.Explain(err), "no answer")
 }
 
 // maxFailures bounds the addresses that failureText names.
@@ -396,9 +382,20 @@ func (c *peerClient) health() *Health {
 	h.Setbacks = n.Setbacks()
 	h.Links = make(map[string]peer.LinkQuality)
 	for _, m := range n.Membership().Members {
-		if q := c.port.LinkQuality(m.ID); q != (peer.LinkQuality{}) {
+		if q := c.linkTo(m); q != (peer.LinkQuality{}) {
 			h.Links[hex(m.ID)] = q
 		}
 	}
 	return h
+}
+
+// linkTo returns what this member knows of its link to m, which may be a witness.
+func (c *peerClient) linkTo(m *txn.Member) peer.LinkQuality {
+	q := c.port.LinkQuality(m.ID)
+	if m.Witness && c.witnesses.answering(m.ID) != nil {
+		q.Contact = localnet.InContact
+	} else if m.Witness { // there is no failure if it has no port, and only makes calls
+		q.Contact = cmp.Or(strings.Trim(c.witnesses.failureText(), " ()"), "no call from it, and "+localnet.TimedOut)
+	}
+	return q
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"limpet/cluster/internal/report"
+	"limpet/internal/localnet"
 	"limpet/internal/point"
 	"limpet/internal/site"
 	"limpet/internal/wait"
@@ -136,8 +137,10 @@ func (l *localMember) checkFormEarly() error {
 }
 
 func (l *localMember) setWaitingState(what string, foundersMissing, tooFewFounders bool) {
+	steady := strings.NewReplacer(localnet.NoRoute, localnet.TimedOut) // these two may alternate
+
 	l.mu.Lock()
-	changed := l.waitingFor != what
+	changed := steady.Replace(l.waitingFor) != steady.Replace(what)
 	l.waitingFor, l.foundersMissing, l.tooFewFounders = what, foundersMissing, tooFewFounders
 	l.mu.Unlock()
 	if changed && what != "" {

@@ -30,3 +30,17 @@ func TestDistinctNames(t *testing.T) {
 		}
 	}
 }
+
+func TestFounderNamesAStalledHandshake(t *testing.T) {
+	simulate(t, func(t *simT) {
+		bs := emptyBoards(t, 2)
+		mute, err := bs[1].host.Listen("tcp", bs[1].addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = mute.Close() }()
+
+		bs[0].start()
+		bs[0].awaitWaiting("MTU")
+	})
+}

@@ -12,7 +12,9 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/cluster/internal/report"
+	"limpet/discovery"
 	"limpet/internal/finding"
+	"limpet/internal/localnet"
 	"limpet/internal/member/diskalarm"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -95,6 +97,7 @@ func (s *statusReporter) gatherFacts(ctx context.Context) *Report {
 	}
 	s.peers.witnesses.addWarnings(n, r)
 	s.addRoutes(r)
+	s.explainAbsences(ctx, r)
 	if guard := s.self.cfg.KeyGuard; guard != nil {
 		r.KeyMemory = new(guard().Usage())
 		if text := r.KeyMemory.Warning(); text != "" {
@@ -241,4 +244,38 @@ func (s *statusReporter) addRoutes(r *Report) {
 	if problem := s.self.cfg.Network.Problem(); problem != "" {
 		report.Warn(r, finding.NoPeerAddress, problem)
 	}
+}
+
+// explainAbsences adds why members of r have not answered, and whether they run all the same.
+func (s *statusReporter) explainAbsences(ctx context.Context, r *Report) {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout/2)
+	defer cancel()
+
+	for _, m := range s.self.members() {
+		i := slices.IndexFunc(r.Members, func(other MemberReport) bool { return other.ID == hex(m.ID) })
+		if i >= 0 && !r.Members[i].Answers {
+			contact := s.peers.linkTo(m).Contact
+			before := s.peers.port.MemberStats(m.ID).Received
+
+			// A busy board, or a path that drops large packets, may pass a ping or a heartbeat but no description.
+			answersPing := !m.Witness && contact == localnet.InContact && s.peers.answers(ctx, m.ID)
+			isAlive := answersPing || s.peers.port.MemberStats(m.ID).Received > before || s.showsLife(r, m.ID)
+			report.ExplainAbsence(r, &r.Members[i], contact, isAlive)
+		}
+	}
+}
+
+// showsLife reports whether a member has called, gossiped or answered any member since it has fallen silent. A sign
+// lasts for ContactTime, and a member may die up to ContactTime after its last answer. So earlier signs prove nothing.
+func (s *statusReporter) showsLife(r *Report, id uint64) bool {
+	if silence := s.peers.lastAnswers.silence(id, -1); silence >= 0 && silence < 2*localnet.ContactTime {
+		return false
+	}
+
+	hasCalled := time.Since(s.self.cfg.Roster.routesTo(id).met) < localnet.ContactTime
+	isIt := func(p discovery.Peer) bool { return p.ID == id && hex(p.Cluster) == r.Cluster }
+	gossips := slices.ContainsFunc(s.self.gossipPeers(discovery.Alive), isIt)
+	return hasCalled || gossips || slices.ContainsFunc(r.Members, func(m MemberReport) bool {
+		return m.Health != nil && m.Health.Links[hex(id)].Contact == localnet.InContact
+	})
 }

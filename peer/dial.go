@@ -22,6 +22,8 @@ const (
 	handshakeDelay = 1500 * time.Millisecond
 	// lastAttemptDelay is when it tries the last one at the latest.
 	lastAttemptDelay = 2 * time.Second
+	// dialTimeout ends a stalled handshake before the other side does. A closed connection would hide the stall.
+	dialTimeout = greetingTimeout - 250*time.Millisecond
 )
 
 // Greet returns the answer of the process at addr to a greeting, or a *Refusal if it refuses this member.
@@ -50,10 +52,11 @@ func (p *Port) greetAndClose(ctx context.Context, purpose Purpose, to uint64, ad
 
 // dial connects to member to for raft or for calls, at one of its addresses or over a connection that it has lent.
 func (p *Port) dial(ctx context.Context, purpose Purpose, to uint64) (*conn, error) {
-	c, answer, err := p.dialFirst(ctx, purpose, to, p.withLent(to, p.cfg.Addresses(to)))
+	addrs := p.withLent(to, p.cfg.Addresses(to))
+	c, answer, err := p.dialFirst(ctx, purpose, to, addrs)
 	if err != nil {
 		if to != 0 && !errors.Is(err, context.Canceled) && p.ctx.Err() == nil {
-			p.open.countersOf(to).sendFailures.Add(1)
+			p.open.countersOf(to).addDialFailure(p.open.now(), addrs, err)
 		}
 		return nil, err
 	}
@@ -70,7 +73,7 @@ func (p *Port) dialFirst(ctx context.Context, purpose Purpose, to uint64, addrs 
 	if len(addrs) == 0 {
 		return nil, nil, fmt.Errorf("no address of member %x is known", to)
 	}
-	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
 	results, done := make([]greetResult, len(addrs)), make(chan int, len(addrs))

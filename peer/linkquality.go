@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/platform"
 	"limpet/internal/wait"
 )
@@ -17,18 +18,27 @@ type LinkQuality struct {
 	// Pauses is how often the member was silent for about half a second or more, while TCP had to resend.
 	Pauses         int   `json:"pauses"`
 	LongestPauseMs int64 `json:"longest_pause_ms"`
+	// Contact is "ok" if the member has answered in the last seconds. If an attempt to connect has failed since its
+	// last answer, Contact has the reason in words. Otherwise it is empty, as it is up to v0.8.0.
+	Contact string `json:"contact,omitempty"`
 }
 
 // sampleInterval is the time between two samples of the packets.
 const sampleInterval = 10 * time.Second
 
-// LinkQuality returns that of the link to member id. It is zero unless WatchConnections runs.
+// LinkQuality returns that of the link to member id. Its counters are zero unless WatchConnections runs.
 func (p *Port) LinkQuality(id uint64) (q LinkQuality) {
 	p.open.mu.Lock()
 	member := p.open.counters[id]
 	p.open.mu.Unlock()
 	if member == nil {
 		return q
+	}
+
+	if heardAt := member.heardAt.get(); member.failedAt.get() > heardAt {
+		q.Contact = *member.failure.Load()
+	} else if heardAt != 0 && p.open.now()-heardAt < localnet.ContactTime {
+		q.Contact = localnet.InContact
 	}
 
 	for _, sample := range member.packets.All() {
@@ -46,6 +56,18 @@ func (p *Port) LinkQuality(id uint64) (q LinkQuality) {
 		q.LongestPauseMs = max(q.LongestPauseMs, pause.Milliseconds())
 	}
 	return q
+}
+
+// addDialFailure records an attempt to connect that has failed at all addrs. err is a result of dialFirst.
+func (l *memberCounters) addDialFailure(now time.Duration, addrs []string, err error) {
+	text := err.Error()
+	if reason := localnet.Explain(err); reason != "" {
+		text = addrs[0] + ": " + reason
+	}
+
+	l.sendFailures.Add(1)
+	l.failure.Store(&text)
+	l.failedAt.set(now)
 }
 
 // samplePackets records the packets of each member since the last sample, until ctx ends.

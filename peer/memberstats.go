@@ -56,8 +56,10 @@ type memberCounters struct {
 	isChecked  atomic.Bool            // checkSilence runs
 
 	// These are for LinkQuality.
-	packets events.Recent[platform.Packets]
-	pauses  events.Recent[time.Duration]
+	packets  events.Recent[platform.Packets]
+	pauses   events.Recent[time.Duration]
+	failure  atomic.Pointer[string] // why the last attempt to connect has failed
+	failedAt moment                 // when that was; set after failure
 
 	// connSet.mu guards the fields below.
 	conns       int       // open connections

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"limpet/internal/events"
+	"limpet/internal/finding"
 	"limpet/server/datadir"
 )
 
@@ -48,6 +49,11 @@ func testEventsOfAPair(t *testing.T) {
 	for _, m := range []*member{leader, follower} {
 		m.wantEvents(events.Membership, "router was added")
 		m.wantEvents(events.Contact, "router does not answer")
+		found := m.local.Report(t.Context()).Findings
+		i := slices.IndexFunc(found, finding.MemberAway.Matches)
+		if i < 0 || !strings.Contains(found[i].Text, "no call from it") || found[i].Command == "" {
+			t.Errorf("got %v, want why the witness is away, and how to replace it", found)
+		}
 	}
 
 	leader.stop()

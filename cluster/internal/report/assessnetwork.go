@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"limpet/internal/finding"
+	"limpet/internal/localnet"
 	"limpet/internal/plural"
 	"limpet/peer"
 	"limpet/raftfsm"
@@ -39,6 +40,23 @@ func (m *MemberReport) setbacks() raftfsm.Setbacks {
 		return raftfsm.Setbacks{}
 	}
 	return m.Health.Setbacks
+}
+
+// ExplainAbsence notes why m does not answer, and whether it runs all the same. contact is the LinkQuality.Contact of
+// the reporting member. If that is no failure, the failure of another member counts.
+func ExplainAbsence(r *Report, m *MemberReport, contact string, isAlive bool) {
+	isFailure := func(contact string) bool { return contact != "" && contact != localnet.InContact }
+	caller := r.Name
+	for i := 0; i < len(r.Members) && !isFailure(contact); i++ {
+		caller = r.Members[i].label()
+		contact = r.Members[i].linkTo(m).Contact
+	}
+
+	m.isAlive = isAlive || m.ID == r.Member
+	m.whyAway = " The request has ended in a timeout."
+	if isFailure(contact) {
+		m.whyAway = " " + caller + " cannot reach it (" + contact + ")."
+	}
 }
 
 // linkFaults returns what is wrong with a link, by the facts from both ends; empty if it is good.

@@ -116,6 +116,12 @@ func (r *Report) addNoLeader(voters int, lost []string) {
 		f.Remedy = "Bring back " + strings.Join(lost, " or ") + ". If the others work, only " + r.Name +
 			" is cut off. Only if the others are permanently lost, run:"
 		f.Command = "limpet recover"
+
+		alive := r.votersWhere(func(m *MemberReport) bool { return m.isAlive })
+		if voters-len(lost)+len(alive) >= needed {
+			f.Remedy = "Enough voters are running. Fix the connection with " + strings.Join(alive, " and ") + "."
+			f.Command = ""
+		}
 	}
 	f.Text += r.waitingText()
 	r.add(f)
@@ -230,13 +236,16 @@ func (r *Report) assessMember(m *MemberReport) {
 		r.add(finding.NotStarted.Run(remove).About(name, "Member "+name+" was added, but has never started."))
 	case !m.Answers && r.isInOtherCluster(name): // see AddSite
 	case !m.Answers:
-		f := finding.MemberAway.About(name, name+" does not answer.")
+		f := finding.MemberAway.About(name, name+" does not answer."+m.whyAway)
 		if m.ContactMs >= time.Minute.Milliseconds() {
-			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "."
+			f.Text = name + " has not answered for " + durationText(m.ContactMs) + "." + m.whyAway
 		}
+
 		replaces := func(other MemberReport) bool { return other.Answers && other.Replaces == m.ID }
 		if i := slices.IndexFunc(r.Members, replaces); i >= 0 {
 			f.Remedy = "Wait: " + r.Members[i].label() + " will replace " + name + " when it has caught up."
+		} else if m.isAlive {
+			f.Remedy = "It is running. Check its address, the firewall and the MTU, and run limpet doctor there."
 		} else if r.mayAdviseRemoval() && m.ID != r.Leader {
 			f.Remedy += " If it is permanently lost, run " + remove + ", or better, replace it:"
 			f.Command = "limpet help failed-node/replace-a-board"

@@ -115,6 +115,10 @@ type MemberReport struct {
 	HasLostWrites bool `json:"has_lost_writes,omitempty"` // see Config.HasLostWrites
 	// DroppedWritesAt is when another member found that this one had started without entries that it had confirmed.
 	DroppedWritesAt time.Time `json:"dropped_writes_at,omitzero"`
+
+	// ExplainAbsence sets these for a member that does not answer. They are not sent.
+	whyAway string // a sentence, with a space before it
+	isAlive bool
 }
 
 // TransferReport is the state of the leader's database on its way to a member.
