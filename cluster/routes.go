@@ -37,6 +37,7 @@ type routes struct {
 	source     string    // the host from which it has last called, with its port
 	hints      []string  // what others know of it
 	isDirect   bool      // it was last reached, and without NAT on this side
+	wasDialed  bool      // this process has reached it at an address
 	met        time.Time // when it last greeted this process, or answered it
 	hinted     time.Time
 }
@@ -47,6 +48,7 @@ type savedRoutes struct {
 	Overlays []string `json:"overlays,omitempty"` // likewise
 	Worked   []string `json:"worked,omitempty"`   // in the order in which they first did
 	InUse    string   `json:"in_use,omitempty"`   // where it was last reached; empty if it has lost that address
+	Resolved string   `json:"resolved,omitempty"` // peer.Route.Remote of the last connection
 }
 
 // noteHello takes the addresses from a greeting, or from the answer to one.
@@ -90,6 +92,10 @@ func (r *routes) ordered(gossiped, configured []string) []string {
 		proven = union([]string{r.advertised}, proven)
 	}
 	all := union(proven, []string{r.source}, gossiped, r.Told, configured, r.hints, r.Worked)
+	if !r.wasDialed { // DNS may be down at the start; later, the former address of a name would only delay each attempt
+		all = union(all, parseAddresses(r.Resolved, 1))
+	}
+
 	isOverlay := func(a string) bool { return slices.Contains(r.Overlays, a) }
 	overlays := union(filter(all, isOverlay), r.Overlays)
 	return append(slices.DeleteFunc(all, isOverlay), overlays[:min(len(overlays), triedOverlays)]...)
@@ -174,6 +180,8 @@ func (r *Roster) NoteReached(a *peer.Answer) {
 		to.isDirect = !a.Route.Borrowed && !a.Route.Translated
 		if !a.Route.Borrowed {
 			to.noteReached(a.Route.Address)
+			to.Resolved = a.Route.Remote
+			to.wasDialed = true
 		}
 	})
 }

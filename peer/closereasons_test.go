@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,25 @@ func withCerts(t *testing.T, ca *certtest.CA, pair *certtest.Pair) func(*Config)
 		t.Fatal(err)
 	}
 	return func(c *Config) { c.TLS, c.CallTLS = g.Server(), g.Client }
+}
+
+func TestAddressReplacesANameOnlyWithoutGivenCertificates(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		ca := certtest.NewCA(t, "ours")
+		for want, secure := range map[string]func(*Config){
+			"localhost": withCerts(t, ca, ca.Issue(certtest.Leaf{Names: []string{"localhost", "127.0.0.1"}})),
+			"127.0.0.1": withToken(t, oneToken),
+		} {
+			var got string
+			a := w.open(0xa, secure, func(c *Config) { c.OnReached = func(a *Answer) { got = a.Route.Remote } })
+			b := w.open(0xb, secure)
+			w.setAddresses(0xb, strings.Replace(b.addr(), "127.0.0.1", "localhost", 1))
+
+			if _, err := a.instance(0xb); err != nil || !strings.HasPrefix(got, want) {
+				t.Errorf("got %q, %v, want the host %s", got, err, want)
+			}
+		}
+	})
 }
 
 // TestGivenCertificates checks that members can use certificates of a common authority. The certificate must

@@ -51,6 +51,7 @@ type Config struct {
 	// see UnixPrefix.
 	Addresses func(id uint64) []string
 	// OnReached, if set, is called with the answer of a member when a connection to it was made for raft or for calls.
+	// With CallTLS, the Route.Remote of that answer keeps the name.
 	OnReached func(*Answer)
 	// Network, if set, limits the machines that are called, and those whose connections are accepted.
 	Network *localnet.Network

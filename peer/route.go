@@ -44,6 +44,10 @@ func (p *Port) noteRoute(answer *Answer) {
 	p.mu.Lock()
 	p.routes[answer.ID] = answer.Route
 	p.mu.Unlock()
+
+	if p.cfg.CallTLS != nil { // the certificate is checked against the name, so the IP address cannot replace it
+		answer.Route.Remote = answer.Route.Address
+	}
 	if p.cfg.OnReached != nil {
 		p.cfg.OnReached(answer)
 	}

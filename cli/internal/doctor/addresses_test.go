@@ -1,7 +1,10 @@
 package doctor
 
 import (
+	"context"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -44,5 +47,47 @@ func TestThirdMemberTellsNewAddresses(t *testing.T) {
 		last := startAt(members[2].Config, "10.0.0.13")
 		await(t, last, healthy)
 		last.Put("k", "w")
+	})
+}
+
+// hostWithDNS resolves the name nodeN to 10.0.0.N. While its DNS server is down, a lookup gets no answer.
+type hostWithDNS struct {
+	*sim.Host
+	isDown *atomic.Bool
+}
+
+func (h hostWithDNS) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	if strings.HasPrefix(address, "node") && h.isDown.Load() {
+		<-ctx.Done()
+		return nil, &net.OpError{Op: "dial", Err: &net.DNSError{UnwrapErr: ctx.Err(), IsTimeout: true}}
+	}
+	return h.Host.DialContext(ctx, network, strings.Replace(address, "node", "10.0.0.", 1))
+}
+
+func TestStartWhileDNSIsDown(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		var isDown atomic.Bool
+		cfgs := membertest.Founders(t, network, 3)
+		for i := range cfgs {
+			c := &cfgs[i]
+			c.Machine = hostWithDNS{c.Machine.(*sim.Host), &isDown}
+			c.InitialCluster = strings.ReplaceAll(c.InitialCluster, "10.0.0.", "node")
+			c.AdvertisePeerURLs = []string{strings.Replace(c.ListenPeerURLs[0], "10.0.0.", "node", 1)}
+		}
+
+		for range 3 { // the third start shows that the second one has kept the addresses
+			members := startOrPanic(t, cfgs...)
+			time.Sleep(30 * time.Second)
+			for _, m := range members {
+				m.Host = m.Config.Machine.(hostWithDNS).Host
+				await(t, m, healthy)
+				m.Put("k", "v")
+			}
+
+			for _, m := range members {
+				m.Stop()
+			}
+			isDown.Store(true)
+		}
 	})
 }
