@@ -137,10 +137,8 @@ func (l *localMember) checkFormEarly() error {
 }
 
 func (l *localMember) setWaitingState(what string, foundersMissing, tooFewFounders bool) {
-	steady := strings.NewReplacer(localnet.NoRoute, localnet.TimedOut) // these two may alternate
-
 	l.mu.Lock()
-	changed := steady.Replace(l.waitingFor) != steady.Replace(what)
+	changed := localnet.Steady(l.waitingFor) != localnet.Steady(what)
 	l.waitingFor, l.foundersMissing, l.tooFewFounders = what, foundersMissing, tooFewFounders
 	l.mu.Unlock()
 	if changed && what != "" {

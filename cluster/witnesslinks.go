@@ -15,7 +15,6 @@ import (
 	"sync"
 	"time"
 
-	"limpet/internal/localnet"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/peer"
@@ -329,7 +328,7 @@ func (w *witnessLinks) dialOnce(ctx context.Context, port *peer.Port, address st
 		return
 	}
 	w.mu.Lock()
-	w.failures[address] = cmp.Or(localnet.Explain(err), link.Explain(err))
+	w.failures[address] = link.Explain(err)
 	w.mu.Unlock()
 	if op := new(net.OpError); !errors.As(err, &op) || op.Op != "dial" {
 		wait.Sleep(ctx.Done(), witnessRefusalPause)

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"limpet/internal/localnet"
 	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/witness/link"
@@ -170,7 +171,9 @@ func (l *links) dial(address string, t *target) {
 		t.pause = min(max(t.pause*5/4, dialPause), maxDialPause)
 	}
 	t.busy, t.next = false, time.Now().Add(t.pause)
-	if failure := link.Explain(err); failure != t.failure && err != nil && l.ctx.Err() == nil {
+
+	failure := link.Explain(err)
+	if localnet.Steady(failure) != localnet.Steady(t.failure) && err != nil && l.ctx.Err() == nil {
 		t.failure = failure
 		l.log.Warn("a node cannot be reached; trying again", "address", address, "reason", failure)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -40,8 +42,11 @@ func Explain(err error) string {
 		return NoRoute
 	case isOp && op.Op == "dial" && op.Timeout():
 		return TimedOut
-	case errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "the handshake stalls, so the process hangs or the MTU of the path is too small"
 	}
 	return ""
 }
+
+// Steady returns a text with results of Explain in a form for comparisons. Reasons that alternate are equal in it.
+func Steady(text string) string { return strings.ReplaceAll(text, NoRoute, TimedOut) }

@@ -15,6 +15,7 @@ import (
 func Explain(err error) string {
 	var op *net.OpError
 	isAlert := errors.As(err, &op) && op.Op == "remote error" // crypto/tls has no type for it
+	ofNetwork := localnet.Explain(err)
 	switch {
 	case err == nil:
 		return ""
@@ -24,12 +25,8 @@ func Explain(err error) string {
 		return "the invite is not from this cluster, or its token was replaced: create a new invite"
 	case isAlert, errors.As(err, new(tls.RecordHeaderError)):
 		return "this is not the peer port of a limpet with a token"
-	case localnet.NeedsMDNS(err):
-		return localnet.NoMDNS
-	case errors.As(err, new(*net.DNSError)):
-		return "the name could not be looked up"
-	case errors.Is(err, syscall.ECONNREFUSED):
-		return "nothing listens there"
+	case ofNetwork != "":
+		return ofNetwork
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 		return "it closes the connection: it is starting or stopping, or its cluster has not formed yet"
 	case errors.As(err, new(net.Error)):
