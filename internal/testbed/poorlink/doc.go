@@ -2,7 +2,8 @@
 //
 // A [Network] is an Ethernet switch inside the test's process. Each host is a network namespace with a tap device,
 // which is a [Port] of the switch. So the kernel's own TCP repeats what is lost, and netem is not needed. [Links]
-// selects the links of one host, of one pair or of all, and sets their [Quality], pauses them or cuts them.
+// selects the links of one host, of one pair or of all, and sets their [Quality], pauses them or cuts them. A port
+// can also have an [Uplink], whose queue all its links share.
 //
 // Invariants:
 //

@@ -14,6 +14,7 @@ type Quality struct {
 	Jitter time.Duration // the mean of an exponentially distributed delay, which is added
 	Loss   float64       // the share of frames that are lost, from 0 to 1
 	Rate   int           // in bits per second; 0 means no limit
+	MTU    int           // a larger IP packet is lost, and no ICMP message reports that; 0 means no limit
 }
 
 // WiFi is a good wireless link.
@@ -25,16 +26,22 @@ func (q Quality) WithLoss(share float64) Quality {
 	return q
 }
 
+// WithMTU returns q with another MTU.
+func (q Quality) WithMTU(bytes int) Quality {
+	q.MTU = bytes
+	return q
+}
+
 // lane is one direction of the link between two ports. The mutex of the Network guards all fields but queue.
 type lane struct {
 	from, to *Port
 	queue    chan frame // if it is full, frames are dropped
 
-	quality   Quality
-	pauses    []*pauseSeries
-	isCut     bool
-	random    *rand.Rand
-	busyUntil time.Time // when the last frame has been sent at the lane's rate
+	quality     Quality
+	pauses      []*pauseSeries
+	isCut       bool
+	random      *rand.Rand
+	transmitter transmitter
 }
 
 // frame is an Ethernet frame on its way.
@@ -43,28 +50,25 @@ type frame struct {
 	arrival time.Time
 }
 
-// arrival returns when a frame of size bytes that is sent now arrives. ok is false if the frame is lost. Between two
-// calls, now must not decrease.
-func (l *lane) arrival(now time.Time, size int) (at time.Time, ok bool) {
+// arrival returns when a frame of size bytes arrives that is sent now, and leaves the uplink at departure. ok is false
+// if the frame is lost. Between two calls, now must not decrease.
+func (l *lane) arrival(now, departure time.Time, size int) (at time.Time, ok bool) {
 	// Each frame draws both numbers, so that the loss of one frame does not change the fate of the next ones.
 	isLost := l.random.Float64() < l.quality.Loss
 	jitter := time.Duration(l.random.ExpFloat64() * float64(l.quality.Jitter))
-	if isLost || l.isCut {
+	isTooLarge := l.quality.MTU > 0 && size-headerSize > l.quality.MTU
+	if isLost || isTooLarge || l.isCut {
 		return time.Time{}, false
 	}
 
-	sent := now
+	sent := departure
 	for _, p := range l.pauses {
 		sent = later(sent, p.heldUntil(now))
 	}
 
-	if l.quality.Rate > 0 {
-		if l.busyUntil.Sub(sent) > maxQueueTime {
-			return time.Time{}, false
-		}
-		sendTime := time.Duration(size) * 8 * time.Second / time.Duration(l.quality.Rate)
-		sent = later(sent, l.busyUntil).Add(sendTime)
-		l.busyUntil = sent
+	sent, ok = l.transmitter.send(sent, size, Uplink{Rate: l.quality.Rate, LongestWait: maxQueueTime})
+	if !ok {
+		return time.Time{}, false
 	}
 	return sent.Add(l.quality.Delay + jitter), true
 }

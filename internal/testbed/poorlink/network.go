@@ -39,6 +39,10 @@ type Network struct {
 type Port struct {
 	device         io.ReadWriteCloser // each read and each write is one frame
 	sent, received atomic.Int64
+
+	// The mutex of the Network guards these.
+	uplink      Uplink
+	transmitter transmitter
 }
 
 // Traffic returns the bytes that have arrived from the host and at the host, without Ethernet's headers.
@@ -113,14 +117,19 @@ func (n *Network) forward(from *Port, data []byte) {
 
 	n.owners[macAddress(data[6:12])] = from
 	to, isKnown := n.owners[macAddress(data[:6])]
+
 	now := time.Now()
+	departure, ok := from.transmitter.send(now, len(data), from.uplink)
+	if !ok {
+		return
+	}
 
 	for _, l := range n.lanes {
 		isForOther := isKnown && l.to != to
 		if l.from != from || isForOther {
 			continue
 		}
-		arrival, ok := l.arrival(now, len(data))
+		arrival, ok := l.arrival(now, departure, len(data))
 		if !ok {
 			continue
 		}

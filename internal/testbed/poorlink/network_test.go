@@ -155,6 +155,22 @@ func TestRateDelaysAndThenDrops(t *testing.T) {
 	})
 }
 
+func TestMTUDropsOnlyLargerPackets(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		n, h := threeHosts(t, 1)
+		const packetSize = 1000 - headerSize
+		n.All().Set(Quality{MTU: packetSize})
+		n.Of(h[2].port).Set(Quality{MTU: packetSize - 1})
+
+		h[0].send(broadcast, 1, 0)
+		h[2].send(broadcast, 1, 0)
+
+		h[0].checkArrivals(t)
+		h[1].checkArrivals(t, arrival{0, 0})
+		h[2].checkArrivals(t)
+	})
+}
+
 func TestLossAndJitterHaveTheirMeans(t *testing.T) {
 	testtime.Simulate(t, func(t *testing.T) {
 		n, h := threeHosts(t, 1)
