@@ -82,7 +82,7 @@ func lanIP(m *machine) string { return fmt.Sprint("192.0.2.", m.number) }
 // addIPv4 gives each machine its lanIP.
 func (c *cluster) addIPv4() {
 	for _, m := range c.machines {
-		m.Configure("addr add " + lanIP(m) + "/24 broadcast + dev eth0")
+		m.addAddress("eth0", lanIP(m)+"/24")
 	}
 }
 

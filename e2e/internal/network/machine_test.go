@@ -61,6 +61,12 @@ func newMachine(t *testing.T, network *poorlink.Network, name string, number int
 	return m
 }
 
+// addAddress gives a device an address with a prefix length. TCP uses cubic in that subnet.
+func (m *machine) addAddress(device, address string) {
+	m.t.Helper()
+	m.Configure(poorlink.AddAddress(device, address)...)
+}
+
 // newProcess is NewProcess, but keeps the log in the folder that E2E_KEEP names.
 func (m *machine) newProcess(name, path string) *hosts.Process {
 	p := m.NewProcess(name, path)

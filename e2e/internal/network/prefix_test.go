@@ -15,25 +15,26 @@ const bothPrefixesTime = 20 * time.Second
 // connections. Then each voter is cut off in turn, so every pair of machines must have found its new addresses.
 func TestOldPrefixEnds(t *testing.T) {
 	t.Parallel()
-	oldAddress := func(m *machine) string { return fmt.Sprintf("2001:db8:1::%d/64 dev eth0", m.number) }
-	newAddress := func(m *machine) string { return fmt.Sprintf("2001:db8:2::%d/64 dev eth0", m.number) }
+	oldAddress := func(m *machine) string { return fmt.Sprintf("2001:db8:1::%d/64", m.number) }
+	newAddress := func(m *machine) string { return fmt.Sprintf("2001:db8:2::%d/64", m.number) }
 
 	forEachShape(t, func(t *testing.T, c *cluster) {
 		for _, m := range c.machines {
-			m.Configure("addr add " + oldAddress(m) + " nodad")
+			m.addAddress("eth0", oldAddress(m))
 		}
 		c.found()
 
 		c.step("the new prefix comes")
 		for _, m := range c.machines {
-			m.Configure("addr add "+newAddress(m)+" nodad", "addr change "+oldAddress(m)+" preferred_lft 0")
+			m.addAddress("eth0", newAddress(m))
+			m.Configure("addr change " + oldAddress(m) + " dev eth0 preferred_lft 0")
 		}
 		time.Sleep(bothPrefixesTime)
 		c.waitHealthy()
 
 		c.step("the old prefix ends")
 		for _, m := range c.machines {
-			m.Configure("addr del " + oldAddress(m))
+			m.Configure("addr del " + oldAddress(m) + " dev eth0")
 		}
 		c.waitHealthy()
 

@@ -79,5 +79,6 @@ func (c *cluster) startTunnel(m *machine, config string) {
 		}
 		return nil
 	})
-	m.Configure("addr add "+vpnIP(m)+"/24 dev wg0", "link set wg0 up")
+	m.Configure("link set wg0 up")
+	m.addAddress("wg0", vpnIP(m)+"/24")
 }
