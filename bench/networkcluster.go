@@ -41,6 +41,7 @@ type networkCluster struct {
 	configs []serverConfig // in the order of the hosts' numbers
 	ports   map[*netns.Namespace]*poorlink.Port
 	dir     string // has the data of all members
+	rec     *recorder
 }
 
 // newNetworkCluster makes the hosts for one round of a row, and starts no member. The data will be in parent. The round
@@ -53,6 +54,7 @@ func (b *bench) newNetworkCluster(parent string, r *row, s *side, round int,
 		network: poorlink.New(uint64(round)),
 		ports:   map[*netns.Namespace]*poorlink.Port{},
 		dir:     filepath.Join(parent, name),
+		rec:     b.rec,
 	}
 	logDir := c.dir
 	if b.config.logDir != "" {
@@ -93,19 +95,12 @@ func newHost(network *poorlink.Network, address string) (host *netns.Namespace, 
 		return nil, nil, err
 	}
 
-	if err := host.Configure("link set lo up", "link set eth0 up", addAddress(address)); err != nil {
+	commands := append([]string{"link set lo up", "link set eth0 up"}, poorlink.AddAddress("eth0", address)...)
+	if err := host.Configure(commands...); err != nil {
 		host.Close()
 		return nil, nil, err
 	}
 	return host, port, nil
-}
-
-// addAddress returns the command of ip(8) that gives eth0 an address which can be used at once.
-func addAddress(address string) string {
-	if strings.Contains(address, ":") {
-		return "addr add " + address + " dev eth0 nodad"
-	}
-	return "addr add " + address + " broadcast + dev eth0"
 }
 
 // withPeerTLS returns a side whose members have the fewest flags that form a cluster of three with TLS. limpet's
@@ -136,7 +131,7 @@ func (c *networkCluster) start(ctx context.Context) error {
 		return err
 	}
 	c.cluster = started
-	return nil
+	return c.remarkCongestionControl()
 }
 
 // linksOf returns the links between a member and the others.

@@ -281,7 +281,7 @@ func prefixRow() *row {
 func measurePrefixEnd(ctx context.Context, m *networkRound) error {
 	err := m.configureAll(func(host int) []string {
 		deprecate := "addr change " + oldIPv6Subnet.address(host) + " dev eth0 preferred_lft 0"
-		return []string{addAddress(newIPv6Subnet.address(host)), deprecate}
+		return append(poorlink.AddAddress("eth0", newIPv6Subnet.address(host)), deprecate)
 	})
 	if err != nil {
 		return err
