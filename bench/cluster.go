@@ -108,7 +108,12 @@ func (c *cluster) leaderTerm(ctx context.Context) (uint64, error) {
 	if err := c.moveLeaderFirst(ctx); err != nil {
 		return 0, err
 	}
-	conn, err := c.members[0].dial()
+	return c.members[0].term(ctx)
+}
+
+// term returns the term of a member.
+func (v *server) term(ctx context.Context) (uint64, error) {
+	conn, err := v.dial()
 	if err != nil {
 		return 0, err
 	}

@@ -117,7 +117,8 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.StringVar(&c.outDir, "out", ".", "`folder` for -write and -render")
 	f.StringVar(&c.profileDir, "profile", "",
 		"save profiles of limpet and etcd, first round of each row, into this `folder`")
-	f.StringVar(&c.logDir, "logs", "", "keep the members' logs of the groups network and failover in this `folder`")
+	f.StringVar(&c.logDir, "logs", "",
+		"keep the members' logs of the groups network, link and failover in this `folder`")
 	f.StringVar(&c.workDir, "work", "", "`folder` on the disk to measure (default: a temporary one)")
 	f.StringVar(&c.binDir, "bin", "", "`folder` that keeps the built programs (default: a temporary one)")
 	f.StringVar(&c.dataDir, "data", "",

@@ -123,6 +123,13 @@ Three members are in network namespaces, with default timeouts. Each host writes
 has the method. A column "release" is the earlier limpet that the [run](#runs) names. **No real Wi-Fi was measured.**
 `
 
+const linkNote = `
+Three members are in network namespaces, with default timeouts. With 6 Mbit/s, each host sends through a router that
+queues up to 1.4 s. Each healthy host writes five times a second, and a failed write counts as 5 s. A share of 0 means
+that the transfer was given up. [README.md](README.md#the-link-of-a-site) has the method.
+A column "release" is the earlier limpet that the [run](#runs) names. **No real router was measured.**
+`
+
 const failoverNote = `
 Three members are in network namespaces, with default timeouts. A round trip takes 16 ms, unless the row says otherwise.
 On each host, etcd's client puts and gets 20 times a second, renews a lease, and watches with require-leader. The figures
@@ -244,6 +251,7 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addGroup("Three members", "x3")
 	d.addSlowGroup()
 	d.addWithRelease("network", "A poor network", networkNote, "Medians and further costs")
+	d.addWithRelease("link", "The link of a site", linkNote, "Times and further costs")
 	d.addWithRelease("failover", "What clients notice of a failover", failoverNote, "Further costs")
 	d.addWithRelease("wait", "Round trips and syncs", waitNote, "Syncs and further costs")
 	d.addWithRelease("large", "A large cluster", largeNote, "Further costs")

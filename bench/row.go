@@ -46,6 +46,7 @@ type row struct {
 	allSlow      bool // it measures the availability of a cluster whose disks are all slow
 	countsWaits  bool // it compares latencies with the round trips and syncs that they must include
 	isFailover   bool // it counts the errors of clients while a member on a network fails or restarts
+	measuresLink bool // it measures how much of the link between sites a store uses
 
 	// batch is the same for rows that need a quiet machine, but mostly wait. They run at the same time.
 	batch string
@@ -65,7 +66,9 @@ func (r *row) addCosts(setup string, metrics ...metric) {
 func (r *row) isOnNetwork() bool { return r.batch == "network" }
 
 // isSlowed reports whether the row makes the disks or the network slower than they are.
-func (r *row) isSlowed() bool { return r.onCard || r.isOnNetwork() || r.countsWaits || r.isFailover }
+func (r *row) isSlowed() bool {
+	return r.onCard || r.isOnNetwork() || r.countsWaits || r.isFailover || r.measuresLink
+}
 
 // neededSides returns the sides that the row compares.
 func (r *row) neededSides() []string {
@@ -78,7 +81,7 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), networkRows(), failoverRows(), waitRows(),
+		syncRows(), pullRows(), networkRows(), linkRows(), failoverRows(), waitRows(),
 		[]*row{largeRow(), restoreRow()}, seriesRows())
 }
 
@@ -136,6 +139,7 @@ var rowGroups = map[string]func(*row) bool{
 
 	"network":  (*row).isOnNetwork,
 	"failover": func(r *row) bool { return r.isFailover },
+	"link":     func(r *row) bool { return r.measuresLink },
 }
 
 // selectRows returns the rows that a comma-separated list of rows and groups names. An empty list means all.
