@@ -115,10 +115,11 @@ part_scenarios() {
 	long scenarios e2e -parallel 2 ./hosts/scenario
 }
 
-# Links that pause, lose packets or fail; three sites over WireGuard, with kube-apiserver; Helm during a failover.
-# Run it after a change to: elections, timeouts, the peer port, the witness.
+# Links that pause, lose packets or fail; thin uplinks, small MTUs and NAT; three sites over WireGuard, with
+# kube-apiserver; Helm during a failover.
+# Run it after a change to: elections, timeouts, the peer port, the witness, large transfers.
 part_network() {
-	build_programs helm kube-apiserver 3171d162 e73e65a4
+	build_programs helm kube-apiserver versitygw 3171d162 e73e65a4
 	long network e2e -parallel 3 ./internal/network
 }
 

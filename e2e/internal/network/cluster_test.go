@@ -45,12 +45,12 @@ func forEachShape(t *testing.T, test func(*testing.T, *cluster)) {
 	}
 }
 
-// cluster is three machines on a poorlink.Network. Its methods may only be called from the test's goroutine.
+// cluster is three voters on a poorlink.Network. Its methods may only be called from the test's goroutine.
 type cluster struct {
 	t        *testing.T
 	network  *poorlink.Network
-	machines []*machine
-	boards   []*machine // all machines except the witness
+	machines []*machine // the voters, and then those of addMachine
+	boards   []*machine // the machines with a member
 	witness  *machine   // nil with three boards
 	writes   *writes
 }
@@ -76,6 +76,15 @@ func newCluster(t *testing.T, s shape) *cluster {
 	return c
 }
 
+// addMachine adds a machine that is not a voter, such as a router. Call it before the machines get their addresses.
+func (c *cluster) addMachine(name string) *machine {
+	c.t.Helper()
+	m := newMachine(c.t, c.network, name, len(c.machines)+1)
+	m.links.Set(poorlink.WiFi)
+	c.machines = append(c.machines, m)
+	return m
+}
+
 // lanIP returns the IPv4 address of a machine on its eth0.
 func lanIP(m *machine) string { return fmt.Sprint("192.0.2.", m.number) }
 
@@ -96,11 +105,9 @@ func (c *cluster) startPauses() {
 // found starts the members with further flags, the witness, and the clients. It waits until all machines vote.
 func (c *cluster) found(flags ...string) {
 	c.t.Helper()
+	expect := fmt.Sprint("--bootstrap-expect=", len(c.boards))
 	for _, b := range c.boards {
-		b.limpet.Env = []string{"LIMPET_TOKEN=" + token}
-		expect := fmt.Sprint("--bootstrap-expect=", len(c.boards))
-		args := []string{"server", "--name=" + b.Name(), "--data-dir=" + b.dataDir, expect}
-		b.limpet.Launch(append(args, flags...)...)
+		b.startMember(append([]string{expect}, flags...)...)
 	}
 	c.writes = startWrites(c.t, c.boards)
 	c.waitWrites(c.boards...)
@@ -111,6 +118,22 @@ func (c *cluster) found(flags ...string) {
 		file := w.writeFile("invite", invite)
 		w.limpet.Launch("witness", "--name="+w.Name(), "--data-dir="+w.dataDir, "--invite="+file)
 	}
+	c.waitHealthy()
+}
+
+// foundWithout is like found, but leaves out a board, which can join later.
+func (c *cluster) foundWithout(b *machine) {
+	c.t.Helper()
+	c.boards = c.otherBoards(b)
+	c.found()
+}
+
+// join starts the member and the client of the board that foundWithout has left out. It waits until the member votes.
+func (c *cluster) join(b *machine) {
+	c.t.Helper()
+	b.startMember("--join=" + lanIP(c.boards[0]))
+	c.boards = append(c.boards, b)
+	c.writes.startAt(b)
 	c.waitHealthy()
 }
 
@@ -165,6 +188,20 @@ func (c *cluster) leader() (leader *machine) {
 		return nil
 	})
 	return leader
+}
+
+// follower waits as leader does, and returns another board.
+func (c *cluster) follower() *machine {
+	c.t.Helper()
+	return c.otherBoards(c.leader())[0]
+}
+
+// term returns the leader's term.
+func (c *cluster) term() uint64 {
+	c.t.Helper()
+	status, err := c.leader().status(c.t.Context())
+	must(c.t, "read the leader's status", err)
+	return status.RaftTerm
 }
 
 // moveLeader hands the leadership to a board.

@@ -1,6 +1,7 @@
 //go:build linux
 
-// Package network tests real members on links that pause, lose packets or fail for a while.
+// Package network tests real members on links that pause, lose packets or fail for a while. It also has thin uplinks,
+// small MTUs, and a router that changes its address.
 //
 // Each machine is a network namespace, and package poorlink connects them. A client on each board writes at its own
 // member all the time. At the end, every member must have every write that was acknowledged.
@@ -8,7 +9,7 @@
 // A test sleeps only to let a fault last. It logs how long the members take, but does not check that: the group
 // network of bench has the times.
 //
-// The tests need root, iproute2, nftables and /dev/net/tun. TestSitesOverWireGuard takes ten minutes, and runs only
+// The tests need root, iproute2, nftables and /dev/net/tun. TestSitesOverWireGuard takes 14 minutes, and runs only
 // with E2E_LONG=1. It also needs the Debian packages wireguard-go and wireguard-tools. TestHelmInstall needs
 // E2E_LONG=1, too.
 //

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/tools/leaderelection"
 	"k8s.io/client-go/tools/leaderelection/resourcelock"
@@ -113,6 +114,20 @@ func (e *elections) startCandidate(ctx context.Context, s *apiServer, lease stri
 func (e *elections) stop() {
 	e.cancel()
 	e.running.Wait()
+}
+
+// deleteLeases deletes the Leases of elections that have stopped, so that new elections can choose their holders.
+func (c *cluster) deleteLeases(s *apiServer) {
+	c.t.Helper()
+	for _, lease := range k3sLeases {
+		c.eventually("the Lease "+lease+" is deleted", func(ctx context.Context) error {
+			err := s.client.CoordinationV1().Leases(metav1.NamespaceSystem).Delete(ctx, lease, metav1.DeleteOptions{})
+			if apierrors.IsNotFound(err) {
+				return nil
+			}
+			return err
+		})
+	}
 }
 
 // checkHolders stops the candidates, and checks that each Lease has had only its first holder.

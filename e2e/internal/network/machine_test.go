@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +28,7 @@ import (
 // clientAddress is where a member serves the clients on its board.
 const clientAddress = "127.0.0.1:2379"
 
-// machine is a board with a member, or the machine of a witness.
+// machine is a board with a member, the machine of a witness, or a machine without limpet.
 type machine struct {
 	*hosts.Host
 	t       *testing.T
@@ -36,6 +37,7 @@ type machine struct {
 	links   poorlink.Links // to all other machines
 	dataDir string
 	limpet  *hosts.Process
+	flags   []string         // of the last call of startMember
 	conn    *grpc.ClientConn // to clientAddress; a witness does not answer there
 }
 
@@ -49,16 +51,30 @@ func newMachine(t *testing.T, network *poorlink.Network, name string, number int
 
 	m.dataDir = filepath.Join(t.TempDir(), "data")
 	m.limpet = m.newProcess("limpet", proc.Binary(t, proc.Limpet))
+	m.conn = m.dial(clientAddress)
+	return m
+}
 
+// dial returns a client on the machine for the member at address.
+func (m *machine) dial(address string) *grpc.ClientConn {
+	m.t.Helper()
 	dial := func(ctx context.Context, addr string) (net.Conn, error) { return m.DialContext(ctx, "tcp", addr) }
 	retry := backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1, MaxDelay: 100 * time.Millisecond}
-	conn, err := grpc.NewClient("passthrough:///"+clientAddress,
+	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: callTimeout, Backoff: retry}))
-	must(t, "make a client", err)
-	t.Cleanup(func() { conn.Close() })
-	m.conn = conn
-	return m
+	must(m.t, "make a client", err)
+
+	m.t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// startMember starts the member of a board with the token and further flags.
+func (m *machine) startMember(flags ...string) {
+	m.t.Helper()
+	m.flags = flags
+	m.limpet.Env = []string{"LIMPET_TOKEN=" + token}
+	m.limpet.Launch(append([]string{"server", "--name=" + m.Name(), "--data-dir=" + m.dataDir}, flags...)...)
 }
 
 // addAddress gives a device an address with a prefix length. TCP uses cubic in that subnet.
@@ -109,22 +125,36 @@ func (m *machine) status(ctx context.Context) (*pb.StatusResponse, error) {
 
 // checkWitness returns an error unless the board reaches a witness that has a vote.
 func (m *machine) checkWitness(ctx context.Context) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+clientAddress+"/metrics", nil)
+	up, err := m.metric(ctx, "limpet_witness_up")
 	if err != nil {
 		return err
 	}
+	if up != 1 {
+		return fmt.Errorf("limpet_witness_up is not 1 on %s", m.Name())
+	}
+	return nil
+}
+
+// metric returns the value of one of the member's metrics without labels.
+func (m *machine) metric(ctx context.Context, name string) (float64, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+clientAddress+"/metrics", nil)
+	if err != nil {
+		return 0, err
+	}
 	resp, err := (&http.Transport{DialContext: m.DialContext, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer resp.Body.Close()
 
 	text, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	if !strings.Contains(string(text), "\nlimpet_witness_up 1") {
-		return fmt.Errorf("limpet_witness_up is not 1 on %s", m.Name())
+	for line := range strings.Lines(string(text)) {
+		if value, found := strings.CutPrefix(line, name+" "); found {
+			return strconv.ParseFloat(strings.TrimSpace(value), 64)
+		}
 	}
-	return nil
+	return 0, fmt.Errorf("%s has no metric %s", m.Name(), name)
 }

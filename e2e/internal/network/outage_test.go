@@ -25,7 +25,7 @@ func TestOutage(t *testing.T) {
 		c.found()
 
 		for _, length := range []time.Duration{shortOutage, longOutage} {
-			c.cutOff("a follower", c.otherBoards(c.leader())[0], length)
+			c.cutOff("a follower", c.follower(), length)
 			c.cutOff("the leader", c.leader(), length)
 			if c.witness != nil {
 				c.cutOff("the third voter", c.witness, length)

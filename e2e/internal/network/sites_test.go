@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,27 +21,32 @@ import (
 var betweenSites = poorlink.Quality{Delay: 20 * time.Millisecond, Jitter: 2 * time.Millisecond, Loss: 0.01,
 	Rate: 30_000_000}
 
+// transferSize needs 40 s on a thin uplink. That gives TCP enough time to fill the router's queue.
+const transferSize = 30_000_000
+
 // TestSitesOverWireGuard runs Kubernetes' leader elections on three sites that only WireGuard connects. The network is
-// poor from the first start, and limpet has no flags for it. No Lease may be lost, and no acknowledged write.
+// poor from the first start, and limpet has no flags for it. No Lease may be lost, and no acknowledged write. The
+// story begins with two large transfers over thin uplinks.
 //
-// With a witness, the two boards share a site. Their link has no distance, but the same losses and pauses.
+// With a witness, the two boards share a site. Their link has no distance, but the same losses and pauses. It
+// also passes their uplinks, which is harder than at a real site.
 func TestSitesOverWireGuard(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("it takes ten minutes; E2E_LONG=1 runs it")
+		t.Skip("it takes 14 minutes; E2E_LONG=1 runs it")
 	}
 	length := time.Duration(numberFromEnv(t, "E2E_MINUTES", 10)) * time.Minute
 
 	forEachShape(t, func(t *testing.T, c *cluster) {
-		c.network.All().Set(betweenSites)
-		if c.witness != nil {
-			c.network.Between(c.boards[0].port, c.boards[1].port).Set(poorlink.WiFi.WithLoss(betweenSites.Loss))
-		}
+		destination := c.addBucket()
+		c.setSiteLinks(betweenSites)
 		c.startPauses()
 		c.addIPv4()
 		c.startWireGuard()
-		c.found("--join=" + vpnIP(c.boards[0]))
-
+		c.found(append(destination.flags(), "--join="+vpnIP(c.boards[0]))...)
 		servers := c.startAPIServers(c.boards...)
+
+		c.transferOverThinUplinks(servers, destination)
+
 		elections := c.startElections(servers)
 		c.step("the elections run for %v", length)
 		created := createConfigMaps(t.Context(), servers, length)
@@ -49,6 +55,41 @@ func TestSitesOverWireGuard(t *testing.T) {
 		c.checkConfigMaps(servers, created)
 		c.checkAtEnd()
 	})
+}
+
+// setSiteLinks sets the quality of the links between the sites. Two boards at one site get only its losses.
+func (c *cluster) setSiteLinks(quality poorlink.Quality) {
+	c.network.All().Set(quality)
+	if c.witness != nil {
+		c.network.Between(c.boards[0].port, c.boards[1].port).Set(poorlink.WiFi.WithLoss(quality.Loss))
+	}
+}
+
+// transferOverThinUplinks lets a member return that lacks transferSize bytes, and then lets the cluster upload its
+// first backup. The other boards must keep their Leases meanwhile.
+func (c *cluster) transferOverThinUplinks(servers []*apiServer, destination bucket) {
+	c.t.Helper()
+	c.setSiteLinks(betweenSites.WithLoss(0)) // with random losses, cubic would be too slow to fill a router's queue
+	absent := c.follower()
+	absent.limpet.Kill()
+	staying := slices.DeleteFunc(slices.Clone(servers), func(s *apiServer) bool { return s.board == absent })
+	last := c.fill(staying[0].board, transferSize)
+
+	c.setUplinks(poorlink.ThinUplink)
+	elections := c.startElections(staying)
+	c.step("the member on %s returns", absent.Name())
+	absent.startMember(absent.flags...)
+	c.waitValue(last, absent)
+	c.waitHealthy()
+
+	c.step("the bucket starts")
+	destination.start()
+	c.waitUploaded(transferSize)
+	c.step("the first backup is uploaded")
+	c.checkHolders(elections)
+
+	c.deleteLeases(staying[0])
+	c.setSiteLinks(betweenSites)
 }
 
 // createConfigMaps creates a ConfigMap each second through each API server, for length. It returns the resource

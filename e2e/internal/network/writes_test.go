@@ -29,7 +29,7 @@ type writes struct {
 
 	mu           sync.Mutex // guards the fields below
 	acknowledged []acknowledgement
-	failed       int // after the first acknowledged write of their board
+	failed       []failure // after the first acknowledged write of their board
 	lastErr      map[*machine]error
 }
 
@@ -38,8 +38,16 @@ type acknowledgement struct {
 	board *machine
 	key   string
 	sent  time.Time
+	ended time.Time
 	rev   int64
 	term  uint64
+}
+
+// failure is a write that has returned an error.
+type failure struct {
+	key  string
+	sent time.Time
+	err  error
 }
 
 func startWrites(t *testing.T, boards []*machine) *writes {
@@ -51,9 +59,14 @@ func startWrites(t *testing.T, boards []*machine) *writes {
 	t.Cleanup(w.stop)
 
 	for _, b := range boards {
-		w.running.Go(func() { w.run(t.Context(), b) }) // ends with stop
+		w.startAt(b)
 	}
 	return w
+}
+
+// startAt starts the writes at a board.
+func (w *writes) startAt(b *machine) {
+	w.running.Go(func() { w.run(b.t.Context(), b) }) // ends with stop
 }
 
 func (w *writes) run(ctx context.Context, b *machine) {
@@ -79,12 +92,13 @@ func (w *writes) put(ctx context.Context, b *machine, key string) {
 	defer w.mu.Unlock()
 	if err != nil {
 		if slices.ContainsFunc(w.acknowledged, func(a acknowledgement) bool { return a.board == b }) {
-			w.failed++
+			w.failed = append(w.failed, failure{key, sent, err})
 		}
 		w.lastErr[b] = err
 		return
 	}
-	w.acknowledged = append(w.acknowledged, acknowledgement{b, key, sent, resp.Header.Revision, resp.Header.RaftTerm})
+	w.acknowledged = append(w.acknowledged,
+		acknowledgement{b, key, sent, time.Now(), resp.Header.Revision, resp.Header.RaftTerm})
 }
 
 // checkAcknowledged returns an error unless a board has acknowledged a write that was sent after a moment.
@@ -96,6 +110,33 @@ func (w *writes) checkAcknowledged(b *machine, sentAfter time.Time) error {
 		return fmt.Errorf("no new write is acknowledged; the last error was: %v", w.lastErr[b])
 	}
 	return nil
+}
+
+// longestGap returns the longest time after from in which a board has acknowledged no write, up to its last answer.
+func (w *writes) longestGap(b *machine, from time.Time) (longest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	previous := from
+	for _, a := range w.acknowledged {
+		if a.board == b && a.ended.After(previous) {
+			longest = max(longest, a.ended.Sub(previous))
+			previous = a.ended
+		}
+	}
+	return longest
+}
+
+// checkNoneFailed returns an error if a write has failed that was sent after a moment. The caller must call stop first.
+func (w *writes) checkNoneFailed(sentAfter time.Time) error {
+	failed := slices.DeleteFunc(slices.Clone(w.failed), func(f failure) bool { return f.sent.Before(sentAfter) })
+	if len(failed) == 0 {
+		return nil
+	}
+
+	first := failed[0]
+	return fmt.Errorf("%d writes have failed; the first is %s, sent at %s: %w",
+		len(failed), first.key, first.sent.Format(time.TimeOnly), first.err)
 }
 
 // missingAt returns the acknowledged keys that a board does not have with the revision of their answer. So it also
@@ -127,5 +168,5 @@ func (w *writes) summary() string {
 		terms[a.term] = true
 	}
 	return fmt.Sprintf("%d writes were acknowledged in %d terms, and %d failed",
-		len(w.acknowledged), len(terms), w.failed)
+		len(w.acknowledged), len(terms), len(w.failed))
 }
