@@ -273,21 +273,3 @@ func (e *elector) askContact(ctx context.Context, s Server, leader, term uint64)
 	resp, err := e.node.witness.call(ctx, serverID(s.ID), link.Request{Op: link.Ping})
 	return LeaderContact{Lost: resp.Term == term && resp.Is(link.OK)}, err
 }
-
-// leadWithFastDisk hands leadership to a member with a faster disk when writes of this member's log
-// have become slow.
-func (e *elector) leadWithFastDisk() {
-	n := e.node
-	for wait.For(n.ctx.Done(), e.diskIsSlow) {
-		if !n.role.leading.Load() {
-			continue
-		}
-		ours := n.logs.NewestWriteTime()
-		to, theirs := n.transport.SteadiestWriter(n.role.otherVoters())
-		if to == "" || theirs > ours/2 {
-			continue // no other disk is much faster
-		}
-		n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk", "write", ours, "to", string(to), "write-there", theirs)
-		e.handOverFor("its disk was slow", to)
-	}
-}

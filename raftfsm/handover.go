@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"limpet/internal/point"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/succession"
 	"limpet/raftfsm/internal/transport"
 )
 
@@ -33,8 +33,9 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 
 	n.SendHeld() // else the next leader would give an expired lease its full time again
-	if to == 0 {
-		to = memberID(cmp.Or(n.role.successors(term, 0, n.transport)...))
+	n.elector.checkRank(term)
+	if ranked := succession.Rank(n.elector.facts(term)); to == 0 && len(ranked) > 0 {
+		to = memberID(ranked[0].ID)
 	}
 	id := serverID(to)
 	if to == 0 || n.role.isWitness(id) {
@@ -54,8 +55,21 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	return n.elector.await(ctx, func() (bool, error) { return n.raft.CurrentTerm() > term, nil })
 }
 
-// handOverFor is HandOver for a fault of this member, which cause describes. It reports whether it has succeeded.
-func (e *elector) handOverFor(cause string, to raft.ServerID) bool {
+// facts returns what this leader of term knows without a call. Each choice of a successor begins here.
+func (e *elector) facts(term uint64) succession.Facts {
+	n := e.node
+	f := succession.Facts{Snapshot: n.snaps.Index.Load(), NewestWrite: n.logs.NewestWriteTime()}
+	for _, id := range n.role.otherVoters() {
+		peer := n.transport.Peer(id)
+		v := succession.Voter{ID: id, LongestWrite: peer.LongestWrite()}
+		v.Match, v.Follows = peer.Following(term, time.Now().Add(-n.cfg.HeartbeatTimeout))
+		f.Voters = append(f.Voters, v)
+	}
+	return f
+}
+
+// handOverFor is HandOver for a fault of this member. It reports whether it has succeeded.
+func (e *elector) handOverFor(reason succession.Reason, to raft.ServerID) bool {
 	n := e.node
 	ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
 	defer cancel()
@@ -65,7 +79,7 @@ func (e *elector) handOverFor(cause string, to raft.ServerID) bool {
 		return false
 	}
 
-	n.setbacks.lostLeadership.Add(cause)
+	n.setbacks.lostLeadership.Add(string(reason))
 	return true
 }
 
@@ -134,7 +148,7 @@ func (e *elector) await(ctx context.Context, isDone func() (bool, error)) error 
 func (e *elector) giveWay(term uint64, to raft.ServerID, why string) {
 	n := e.node
 	e.resign(term)
-	n.setbacks.lostLeadership.Add("it had made no progress")
+	n.setbacks.lostLeadership.Add(string(succession.NoProgress))
 	n.log.Warn(why+"; handing leadership over", "to", string(to))
 	if err := n.transport.AskToCampaign(to); err != nil {
 		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)

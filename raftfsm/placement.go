@@ -10,17 +10,12 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/succession"
 )
 
-// A leader behind a poor link hands over as one with a slow disk does: if another voter was much faster three times in
-// a row. What counts is the quorum time of a voter, the mean round trip to the slowest board that it needs for a
-// quorum. All voters measure that in the same way, and it does not depend on which one leads. So each move lowers it.
-const (
-	// A voter is much faster if the leader's quorum time is linkGainFactor times its own, and minLinkGain longer. With
-	// a factor of 2, equal links that lose a tenth of their packets would move the leader by chance every few days.
-	linkGainFactor = 3
-	minLinkGain    = 20 * time.Millisecond
+// This file measures what package succession needs to find a better leader than this one, and acts on its answer.
 
+const (
 	// comparePause is the time between two comparisons. After one without a faster voter, it is idleComparePause.
 	comparePause     = 15 * time.Second
 	idleComparePause = 45 * time.Second
@@ -33,10 +28,28 @@ const (
 	pingPause    = 20 * time.Millisecond
 )
 
+// leadWithFastDisk hands leadership to a voter with a faster disk when writes of this member's log have become slow.
+func (e *elector) leadWithFastDisk() {
+	n := e.node
+	for wait.For(n.ctx.Done(), e.diskIsSlow) {
+		if !n.Leading() {
+			continue
+		}
+
+		e.checkDisk()
+		f := e.facts(n.raft.CurrentTerm())
+		if to := succession.Better(f, succession.SlowDisk); len(to) > 0 {
+			n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk",
+				"write", f.NewestWrite, "to", string(to[0].ID), "write-there", to[0].LongestWrite)
+			e.handOverFor(succession.SlowDisk, to[0].ID)
+		}
+	}
+}
+
 // leadWithGoodLink hands leadership to a voter that reaches a quorum much faster than this member.
 func (e *elector) leadWithGoodLink() {
 	n := e.node
-	wins := make(map[raft.ServerID]int) // in a row
+	wins := succession.Contest{}
 	for pause := comparePause; wait.Tick(n.ctx.Done(), pause); {
 		pause = comparePause
 		isSuspected := len(wins) > 0 || e.hasSlowHeartbeats() // on a lossy link, a few heartbeats may all be fast
@@ -45,28 +58,20 @@ func (e *elector) leadWithGoodLink() {
 			continue
 		}
 
-		ours, faster := e.compareQuorumTimes()
-		if len(faster) == 0 {
+		f := e.facts(n.raft.CurrentTerm())
+		e.addQuorumTimes(&f)
+		checkLink(f, wins)
+		to := wins.Note(succession.Better(f, succession.SlowLink))
+		if len(wins) == 0 {
 			pause = idleComparePause
 		}
 
-		var best raft.ServerID
-		before := wins
-		wins = make(map[raft.ServerID]int)
-		for id, theirs := range faster {
-			wins[id] = before[id] + 1
-			if wins[id] >= pace.SlowWriteLimit && (best == "" || theirs < faster[best]) {
-				best = id
+		if len(to) > 0 {
+			n.log.Warn("another member reaches a quorum much faster than this one; handing leadership to it",
+				"round-trip", f.QuorumTime, "to", string(to[0].ID), "round-trip-there", to[0].QuorumTime)
+			if e.handOverFor(succession.SlowLink, to[0].ID) {
+				e.movedAt.Store(new(time.Now()))
 			}
-		}
-		if best == "" {
-			continue
-		}
-
-		n.log.Warn("another member reaches a quorum much faster than this one; handing leadership to it",
-			"round-trip", ours, "to", string(best), "round-trip-there", faster[best])
-		if e.handOverFor("its network link was slow", best) {
-			e.movedAt.Store(new(time.Now()))
 		}
 	}
 }
@@ -80,38 +85,25 @@ func (e *elector) hasSlowHeartbeats() bool {
 	}
 	return e.slowestOfQuorum(func(id raft.ServerID) time.Duration {
 		return n.transport.Peer(id).MeanRoundTrip()
-	}) >= minLinkGain/2
+	}) >= succession.MinLinkGain/2
 }
 
-// compareQuorumTimes returns the quorum time of this member, and those of the voters that are much faster. It returns
-// none of these if this member has sent enough to fill a slow link: then it may be slow only because it leads.
-func (e *elector) compareQuorumTimes() (ours time.Duration, faster map[raft.ServerID]time.Duration) {
+// addQuorumTimes has all voters measure at the same time. That takes some seconds.
+func (e *elector) addQuorumTimes(f *succession.Facts) {
 	n := e.node
 	began := time.Now()
 	sentBefore := n.transport.EntryBytesSent()
-	voters := n.role.otherVoters()
-	theirs := make([]time.Duration, len(voters))
 
 	var wg sync.WaitGroup
-	for i, id := range voters {
+	for i, v := range f.Voters {
 		// Owner: this call; ends with the answer, or with the timeout of the transport.
-		wg.Go(func() { theirs[i] = n.transport.AskQuorumTime(n.ctx, id, n.logs.MedianWriteTime()) })
+		wg.Go(func() { f.Voters[i].QuorumTime = n.transport.AskQuorumTime(n.ctx, v.ID, n.logs.MedianWriteTime()) })
 	}
-	ours = e.measureQuorumTime()
+	f.QuorumTime = e.measureQuorumTime()
 	wg.Wait()
 
 	sendsImage := slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Transfer.Bytes > 0 })
-	if sendsImage || pace.LineTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began) {
-		return ours, nil
-	}
-
-	faster = make(map[raft.ServerID]time.Duration)
-	for i, took := range theirs {
-		if took > 0 && ours >= linkGainFactor*took && ours-took >= minLinkGain {
-			faster[voters[i]] = took
-		}
-	}
-	return ours, faster
+	f.FillsLink = sendsImage || pace.LineTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
 }
 
 // offerQuorumTime implements transport.Config.QuorumTime. Each commit waits for the leader's disk, so it adds by how

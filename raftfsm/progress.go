@@ -10,16 +10,12 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/succession"
 	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
 
 const (
-	// maxImageDelay is how long a leader may take to begin an image. It flushes its database first.
-	maxImageDelay = 20 * time.Second
-	// maxFirstCommitStandstill is how long a new leader may neither commit nor bring a member further. The largest call
-	// takes so long on the slowest link.
-	maxFirstCommitStandstill = 35 * time.Second
 	// testWriteSyncs is how many writes of the log a test write may take. Its new file needs a commit of the journal.
 	testWriteSyncs = 3
 	// leftBehindAfter is how long a member may apply nothing of what its leader has applied.
@@ -50,37 +46,29 @@ func (e *elector) watchProgress() {
 		case <-e.writeHangs:
 		case <-time.After(wait.UntilTick(n.cfg.ElectionTimeout)):
 		}
-		term, began := n.raft.CurrentTerm(), time.Now()
-		e.giveWayIfRefused(term)
-
-		mayResign := func() bool { return n.role.leadsIn(term) && !n.role.hasResigned() && len(n.role.voters()) > 2 }
-		for mayResign() && n.ctx.Err() == nil {
-			stalled, _ := e.stalledFor(began, false) // the line to a witness may be metered
-			if stalled == 0 {
-				break
-			}
-			if to := e.findSuccessor(term, stalled); to != "" {
-				if still, why := e.stalledFor(began, true); still >= stalled && mayResign() {
-					e.giveWay(term, to, why)
-				}
-				break
-			}
-			wait.Sleep(n.ctx.Done(), min(max(stalled/16, n.cfg.hangTime()/5), n.cfg.ElectionTimeout/2))
-		}
+		e.leaveIfStalled(n.raft.CurrentTerm())
 	}
 }
 
-// giveWayIfRefused hands leadership over if raft stores no entries although the disk works. Any follower will do, since
-// this member can still vote, and has served no write meanwhile.
-func (e *elector) giveWayIfRefused(term uint64) {
+// leaveIfStalled returns when this member makes progress, or no longer leads in term.
+func (e *elector) leaveIfStalled(term uint64) {
 	n := e.node
-	isRefused := n.proposer.unwrittenFor() > 2*n.cfg.ElectionTimeout && n.logs.CurrentWriteTime() == 0 && e.works()
-	if !isRefused || !n.role.leadsIn(term) || n.role.hasResigned() {
-		return
-	}
+	began := time.Now()
+	leads := func() bool { return n.role.leadsIn(term) && !n.role.hasResigned() }
 
-	if ids := n.role.successors(term, n.snaps.Index.Load(), n.transport); len(ids) > 0 {
-		e.giveWay(term, ids[0], "raft on this member accepts no entries")
+	for leads() && n.ctx.Err() == nil {
+		stall := e.findStall(began, false) // the link to a witness may be metered
+		if stall.For == 0 {
+			return
+		}
+
+		if to := e.findSuccessor(term, stall); to != "" {
+			if still := e.findStall(began, true); still.For >= stall.For && leads() {
+				e.giveWay(term, to, still.Why)
+			}
+			return
+		}
+		wait.Sleep(n.ctx.Done(), min(max(stall.For/16, n.cfg.hangTime()/5), n.cfg.ElectionTimeout/2))
 	}
 }
 
@@ -102,50 +90,56 @@ func (e *elector) awaitsFirstCommitFor() time.Duration {
 	return e.firstCommit.At(stored)
 }
 
-// stalledFor returns for how long this leader has made no progress, and why; 0 if all is well. A cause whose start is
-// unknown counts from began.
-func (e *elector) stalledFor(began time.Time, askWitness bool) (_ time.Duration, why string) {
+// progress returns the facts that need no call. A cause whose start is unknown counts from began.
+func (e *elector) progress(began time.Time) succession.Progress {
 	n := e.node
 	committed := n.raft.CommitIndex()
 	e.commits.Note(committed, n.raft.LastIndex())
 	if e.commits.At(committed) == 0 { // later entries must not put the limit off, and one call has about a megabyte
 		e.commits.Excuse(pace.LineTime(min(n.logs.UnappliedBytes(), 2*maxBatchBytes)))
 	}
-	timeToCommit := 2*n.cfg.ElectionTimeout + e.commits.Excused()
-	firstCommit := e.awaitsFirstCommitFor()
-	isAsked := func(s Server) bool { return askWitness || !s.Witness }
-	switch opening := n.snaps.Opening.Load(); {
-	case n.logs.WriteHangs():
-		return n.logs.CurrentWriteTime(), "a write to the disk of this member hangs"
-	case n.pace.Applying() >= n.cfg.hangTime():
-		return n.pace.Applying(), "this member applies no entries"
-	case n.DiskErr() != nil:
-		return max(time.Since(began), 1), "the disk of this member fails"
-	case n.role.leading.Load() && e.commits.At(committed) >= timeToCommit:
-		return e.commits.At(committed), "this member commits no entries"
-	case firstCommit >= maxFirstCommitStandstill:
-		return firstCommit, "this member was elected, but commits no entries"
-	case !n.role.leading.Load() && n.commitMark.Newest().Term == n.raft.CurrentTerm():
-		return max(time.Since(began), 1), "this member was elected, but has not started to serve"
-	case opening != nil && time.Since(*opening) > maxImageDelay && len(n.role.otherVoters()) > 1: // a third has it
-		return time.Since(*opening), "this member cannot send its database"
-	case !e.quorumCanFollow(0, isAsked):
-		return max(time.Since(began), 1), "too few members can receive entries from this member"
+
+	p := succession.Progress{
+		Voters: len(n.role.voters()), OtherBoards: len(n.role.otherVoters()),
+		Election: n.cfg.ElectionTimeout, HangTime: n.cfg.hangTime(),
+		SendTime: e.commits.Excused(), Watched: max(time.Since(began), 1),
+
+		Queue: n.proposer.unwrittenFor(), Write: n.logs.CurrentWriteTime(), Apply: n.pace.Applying(),
+		Commit: e.commits.At(committed), FirstCommit: e.awaitsFirstCommitFor(),
+
+		HasCommitted: n.commitMark.Newest().Term == n.raft.CurrentTerm(),
+		Serves:       n.role.leading.Load(), DiskFails: n.DiskErr() != nil,
 	}
-	return 0, ""
+	if opening := n.snaps.Opening.Load(); opening != nil {
+		p.Image = time.Since(*opening)
+	}
+	return p
 }
 
-// findSuccessor returns the board with the newest log among those that could lead without this member; "" if none.
-func (e *elector) findSuccessor(term uint64, stalled time.Duration) raft.ServerID {
+// findStall asks the other voters only if this leader's own facts show no stall.
+func (e *elector) findStall(began time.Time, askWitness bool) succession.Stall {
+	e.checkStall(began)
+	p := e.progress(began)
+	if succession.StallOf(p).For == 0 && p.Voters > 2 {
+		p.LacksFollowers = !e.quorumCanFollow(0, func(s Server) bool { return askWitness || !s.Witness })
+		p.Watched = max(time.Since(began), 1)
+	}
+	return succession.StallOf(p)
+}
+
+// findSuccessor returns the best voter that agrees to replace this stalled leader; "" if there is none.
+func (e *elector) findSuccessor(term uint64, stall succession.Stall) raft.ServerID {
 	n := e.node
-	if stalled <= n.pace.LeastPatience() { // a member of an earlier release has none
+	if stall.For <= n.pace.LeastPatience() { // a member of an earlier release has none
 		return ""
 	}
-	q := transport.Question{Kind: transport.CanLead, Stalled: stalled}
+
+	e.checkRank(term)
+	q := transport.Question{Kind: transport.CanLead, Stalled: stall.For}
 	ask := func(id raft.ServerID) bool { return n.transport.Ask(id, q) }
-	for _, id := range n.role.successors(term, n.snaps.Index.Load(), n.transport) {
-		if enoughAgree(n.ctx, 2*n.cfg.ElectionTimeout, 1, []raft.ServerID{id}, ask) {
-			return id
+	for _, v := range succession.Rank(e.facts(term)) {
+		if stall.CanVote || enoughAgree(n.ctx, 2*n.cfg.ElectionTimeout, 1, []raft.ServerID{v.ID}, ask) {
+			return v.ID
 		}
 	}
 	return ""

@@ -16,6 +16,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/succession"
 	"limpet/raftfsm/internal/transport"
 	"limpet/testtime"
 )
@@ -291,7 +292,7 @@ func TestNewLeaderThatCommitsNothingGivesWay(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		time.Sleep(maxFirstCommitStandstill)
+		time.Sleep(succession.MaxFirstCommit)
 		leader.wantWriteSoon("new")
 	})
 }

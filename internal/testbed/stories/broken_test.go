@@ -41,8 +41,8 @@ var brokenBuilds = []brokenbuild.Build{
 		Old: "upToDate := v.store.isCoveredBy(from.ID, req.At)", New: "upToDate := true",
 	},
 	{
-		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/progress.go",
-		Old: "len(n.role.voters()) > 2", New: "false",
+		Name: "a leader whose disk hangs leads for ever", File: "raftfsm/internal/succession/stall.go",
+		Old: "p.Voters <= 2", New: "true",
 	},
 	{
 		Name: "a member whose disk hangs fetches nothing", File: "raftfsm/node.go",

@@ -291,6 +291,16 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	p.link.writes.note(took)
 }
 
+// LongestWrite returns the duration of the longest recent call with entries; 0 if the member does not answer.
+func (p *Peer) LongestWrite() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.silentSince.IsZero() {
+		return 0
+	}
+	return p.writePeak.Longest()
+}
+
 // holdLog keeps the log above index until the member has caught up, or makes no progress.
 func (p *Peer) holdLog(index uint64) {
 	p.mu.Lock()

@@ -1,0 +1,62 @@
+package succession
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Reason says why a leader leaves. It completes the sentence "It has stepped down, because".
+type Reason string
+
+// The reasons.
+const (
+	NoProgress Reason = "it had made no progress"
+	SlowDisk   Reason = "its disk was slow"
+	SlowLink   Reason = "its network link was slow"
+)
+
+const (
+	// A voter is much faster if the leader's quorum time is linkGainFactor times its own, and MinLinkGain longer. With
+	// a factor of 2, equal links that lose a tenth of their packets would move the leader by chance every few days.
+	linkGainFactor = 3
+	MinLinkGain    = 20 * time.Millisecond
+	// winsNeeded is in how many comparisons in a row a voter must be better.
+	winsNeeded = 3
+)
+
+// Better returns the voters for which a leader should leave for a reason, the best one first.
+func Better(f Facts, reason Reason) []Voter {
+	better := slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool { return !f.isBetter(v, reason) })
+	slices.SortStableFunc(better, func(a, b Voter) int {
+		return cmp.Or(cmp.Compare(a.QuorumTime, b.QuorumTime), cmp.Compare(a.LongestWrite, b.LongestWrite))
+	})
+	return better
+}
+
+func (f Facts) isBetter(v Voter, reason Reason) bool {
+	switch reason {
+	case SlowDisk: // a busy card is fast between its pauses, so the longest write counts
+		return v.LongestWrite > 0 && v.LongestWrite <= f.NewestWrite/2
+	case SlowLink: // a full link may be slow only because its member leads
+		isMuchFaster := f.QuorumTime >= max(linkGainFactor*v.QuorumTime, v.QuorumTime+MinLinkGain)
+		return v.QuorumTime > 0 && isMuchFaster && !f.FillsLink
+	}
+	return false
+}
+
+// Contest has, for each voter that was better in the last comparison, how often in a row it has been.
+type Contest map[raft.ServerID]int
+
+// Note records a result of Better. It returns those of the voters that have been better for long enough.
+func (wins Contest) Note(better []Voter) []Voter {
+	before := maps.Clone(wins)
+	clear(wins)
+	for _, v := range better {
+		wins[v.ID] = before[v.ID] + 1
+	}
+	return slices.DeleteFunc(slices.Clone(better), func(v Voter) bool { return wins[v.ID] < winsNeeded })
+}

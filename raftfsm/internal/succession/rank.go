@@ -1,0 +1,55 @@
+// Package succession answers: should this leader leave, and for whom?
+//
+// It reads no clock, and calls no member. Package raftfsm collects the facts, and carries out the hand-over.
+//
+//	the leader                   asks      and hands over to
+//	is stopped or removed        Rank      the first voter
+//	may make no progress         StallOf   the first voter of Rank that agrees
+//	may be worse than a voter    Better    the first voter; for a network link, the winner of a Contest
+package succession
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Facts is what a leader knows about itself and the others.
+type Facts struct {
+	Voters []Voter // the other ones, without the witness
+
+	Snapshot    uint64        // the index of the leader's snapshot
+	NewestWrite time.Duration // of the leader's log
+	QuorumTime  time.Duration // see Voter
+	FillsLink   bool          // the leader has sent enough to fill a slow link while QuorumTime was measured
+}
+
+// Voter is a possible successor.
+type Voter struct {
+	ID      raft.ServerID
+	Follows bool   // it has answered the leader within a heartbeat timeout
+	Match   uint64 // it has the leader's log up to this index
+
+	// LongestWrite is that of the leader's recent calls with entries, with its round trip; 0 if there was none.
+	LongestWrite time.Duration
+	// QuorumTime is the mean round trip to the slowest voter that it needs for a quorum. That does not depend on which
+	// voter leads. It is 0 if the voter was not asked, or takes no part.
+	QuorumTime time.Duration
+}
+
+// Rank returns the voters that could be elected, the best one first.
+func Rank(f Facts) []Voter {
+	var most uint64
+	for _, v := range f.Voters {
+		most = max(most, v.Match)
+	}
+
+	// A voter that lacks the snapshot cannot catch up soon, and one with more entries would refuse its vote.
+	isUnfit := func(v Voter) bool { return !v.Follows || v.Match < min(f.Snapshot, most) }
+	ranked := slices.DeleteFunc(slices.Clone(f.Voters), isUnfit)
+
+	slices.SortStableFunc(ranked, func(a, b Voter) int { return cmp.Compare(b.Match, a.Match) })
+	return ranked
+}

@@ -1,0 +1,62 @@
+package succession
+
+import "time"
+
+const (
+	// maxImageDelay is how long a leader may take to begin an image. It flushes its database first.
+	maxImageDelay = 20 * time.Second
+	// MaxFirstCommit is how long a new leader may neither commit nor bring a member further. The largest call takes so
+	// long on the slowest link.
+	MaxFirstCommit = 35 * time.Second
+)
+
+// Progress has the facts about a leader's own work.
+type Progress struct {
+	Voters, OtherBoards int // all voters, and the other ones with data
+
+	Election, HangTime time.Duration // the election timeout, and the limit for a write or a batch
+	SendTime           time.Duration // of the entries that wait for their commit, on the slowest link
+	Watched            time.Duration // a cause whose start is unknown has lasted so long; above 0
+
+	// For how long the leader has waited for each step; 0 if it does not. Queue is that of raft, before the log.
+	Queue, Write, Apply, Commit, FirstCommit, Image time.Duration
+
+	HasCommitted, Serves      bool // in its term
+	DiskFails, LacksFollowers bool
+}
+
+// Stall is a lack of progress. The zero value means none.
+type Stall struct {
+	Why string // for the log
+	For time.Duration
+	// CanVote means that any follower will do as the successor. Otherwise it must have a quorum without the leader.
+	CanVote bool
+}
+
+// StallOf returns the first cause that the facts show.
+func StallOf(p Progress) Stall {
+	diskWorks := p.Write == 0 && p.Apply < p.HangTime && !p.DiskFails
+	switch {
+	case diskWorks && p.Queue > 2*p.Election:
+		return Stall{Why: "raft on this member accepts no entries", For: p.Queue, CanVote: true}
+	case p.Voters <= 2: // the others are no quorum
+		return Stall{}
+	case p.Write >= p.HangTime:
+		return Stall{Why: "a write to the disk of this member hangs", For: p.Write}
+	case p.Apply >= p.HangTime:
+		return Stall{Why: "this member applies no entries", For: p.Apply}
+	case p.DiskFails:
+		return Stall{Why: "the disk of this member fails", For: p.Watched}
+	case p.Serves && p.Commit >= 2*p.Election+p.SendTime:
+		return Stall{Why: "this member commits no entries", For: p.Commit}
+	case p.FirstCommit >= MaxFirstCommit:
+		return Stall{Why: "this member was elected, but commits no entries", For: p.FirstCommit}
+	case p.HasCommitted && !p.Serves:
+		return Stall{Why: "this member was elected, but has not started to serve", For: p.Watched}
+	case p.Image > maxImageDelay && p.OtherBoards > 1: // a third one has the database
+		return Stall{Why: "this member cannot send its database", For: p.Image}
+	case p.LacksFollowers:
+		return Stall{Why: "too few members can receive entries from this member", For: p.Watched}
+	}
+	return Stall{}
+}
