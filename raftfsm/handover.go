@@ -33,7 +33,6 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 	}
 
 	n.SendHeld() // else the next leader would give an expired lease its full time again
-	n.elector.checkRank(term)
 	if ranked := succession.Rank(n.elector.facts(term)); to == 0 && len(ranked) > 0 {
 		to = memberID(ranked[0].ID)
 	}

@@ -36,7 +36,6 @@ func (e *elector) leadWithFastDisk() {
 			continue
 		}
 
-		e.checkDisk()
 		f := e.facts(n.raft.CurrentTerm())
 		if to := succession.Better(f, succession.SlowDisk); len(to) > 0 {
 			n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk",
@@ -60,7 +59,6 @@ func (e *elector) leadWithGoodLink() {
 
 		f := e.facts(n.raft.CurrentTerm())
 		e.addQuorumTimes(&f)
-		checkLink(f, wins)
 		to := wins.Note(succession.Better(f, succession.SlowLink))
 		if len(wins) == 0 {
 			pause = idleComparePause

@@ -118,7 +118,6 @@ func (e *elector) progress(began time.Time) succession.Progress {
 
 // findStall asks the other voters only if this leader's own facts show no stall.
 func (e *elector) findStall(began time.Time, askWitness bool) succession.Stall {
-	e.checkStall(began)
 	p := e.progress(began)
 	if succession.StallOf(p).For == 0 && p.Voters > 2 {
 		p.LacksFollowers = !e.quorumCanFollow(0, func(s Server) bool { return askWitness || !s.Witness })
@@ -134,7 +133,6 @@ func (e *elector) findSuccessor(term uint64, stall succession.Stall) raft.Server
 		return ""
 	}
 
-	e.checkRank(term)
 	q := transport.Question{Kind: transport.CanLead, Stalled: stall.For}
 	ask := func(id raft.ServerID) bool { return n.transport.Ask(id, q) }
 	for _, v := range succession.Rank(e.facts(term)) {

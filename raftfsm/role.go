@@ -1,16 +1,13 @@
 package raftfsm
 
 import (
-	"cmp"
 	"runtime"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/member/leadercall"
-	"limpet/raftfsm/internal/transport"
 )
 
 // role answers who leads and who votes. It adds to raft's answers what raft cannot know while its disk hangs. Its
@@ -98,19 +95,4 @@ func (r *role) endRaftGoroutine() {
 		<-r.closed
 		runtime.Goexit() // this runs raft's deferred calls, which answer that nothing was done
 	}
-}
-
-// successors returns the voters with data that follow this leader of term, the one with the most entries first. It
-// leaves out one that lacks this member's snapshot while another voter has more: that one would refuse its vote.
-func (r *role) successors(term, snapshot uint64, peers *transport.Transport) (ids []raft.ServerID) {
-	matches, most := make(map[raft.ServerID]uint64), uint64(0)
-	for _, id := range r.otherVoters() {
-		match, follows := peers.Peer(id).Following(term, time.Now().Add(-r.cfg.HeartbeatTimeout))
-		matches[id], most = match, max(most, match)
-		if follows {
-			ids = append(ids, id)
-		}
-	}
-	slices.SortFunc(ids, func(a, b raft.ServerID) int { return cmp.Compare(matches[b], matches[a]) })
-	return slices.DeleteFunc(ids, func(id raft.ServerID) bool { return matches[id] < min(snapshot, most) })
 }

@@ -384,11 +384,6 @@ func (t *Transport) FastestWriter(ids []raft.ServerID) (id raft.ServerID, took t
 	return t.fastestBy(ids, func(p *Peer) time.Duration { return p.writeTime })
 }
 
-// SteadiestWriter is FastestWriter by the longest recent write. A busy card is fast between its pauses.
-func (t *Transport) SteadiestWriter(ids []raft.ServerID) (id raft.ServerID, took time.Duration) {
-	return t.fastestBy(ids, func(p *Peer) time.Duration { return p.writePeak.Longest() })
-}
-
 func (t *Transport) fastestBy(
 	ids []raft.ServerID, timeLocked func(*Peer) time.Duration,
 ) (id raft.ServerID, took time.Duration) {
