@@ -80,19 +80,19 @@ func TestLeaderWhoseProcessHasEndedIsReplaced(t *testing.T) {
 func TestLeaderWithASlowDiskHandsOver(t *testing.T) {
 	t.Parallel()
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
-		c := newCluster(t, network, 3, nil)
+		c := newCluster(t, network, 3, withDefaultTimeouts)
 		old := c.leader()
 		others, term := c.others(old), old.Term()
-		others[0].host.SetDiskTime(shortTimeout / 10)
+		others[0].host.SetDiskTime(SlowSync / 5)
 		for _, slowWrites := range []int{pace.SlowWriteLimit - 1, pace.SlowWriteLimit - 1, pace.SlowWriteLimit} {
 			old.wantToLead(term)
 			old.host.SetDiskTime(0)
 			old.put("k", "fast")
-			old.host.SetDiskTime(shortTimeout / 2)
+			old.host.SetDiskTime(SlowSync)
 			for range slowWrites {
 				_, _ = old.tryPut(t.Context(), "k", "slow") // the hand-over may overtake the last answer
 			}
-			time.Sleep(2 * shortTimeout)
+			time.Sleep(2 * time.Second)
 		}
 		others[1].wantToLead(term + 1)
 	})

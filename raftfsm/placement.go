@@ -110,7 +110,7 @@ func (e *elector) offerQuorumTime(leaderWrite time.Duration) time.Duration {
 	n := e.node
 	movedAt := e.movedAt.Load()
 	isResting := movedAt != nil && time.Since(*movedAt) < restAfterMove
-	if isResting || !e.works() || !n.role.isVoter() || n.logs.SlowWriteTime() >= n.cfg.ElectionTimeout/2 {
+	if isResting || !e.works() || !n.role.isVoter() || n.disk.isSlow() {
 		return 0
 	}
 

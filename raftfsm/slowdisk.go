@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/raftlog"
 )
 
@@ -13,7 +14,7 @@ const (
 	// SlowSync is the 99th percentile of the log's syncs from which on a disk is slow. The SD specification lets a
 	// sound card stay busy for 250 ms after a write, and an SDXC card for 500 ms (Physical Layer, 4.6.2.2). So a lower
 	// limit would name ordinary cards. Two syncs of SlowSync use up the default election timeout.
-	SlowSync = 500 * time.Millisecond
+	SlowSync = pace.SlowSync
 	// StalledSync is the time after which a write of the log that has not ended counts as stalled. Kubernetes waits
 	// so long for the renewal of a Lease.
 	StalledSync = 5 * time.Second

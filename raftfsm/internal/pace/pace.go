@@ -11,8 +11,8 @@ const (
 	ShortWait = 4 * time.Millisecond
 	// PauseTime is how long a write, or the applying of a batch, must take to count as a pause.
 	PauseTime = 250 * time.Millisecond
-	// longPause is the longest write of a sound card that has nothing else to do.
-	longPause = 500 * time.Millisecond
+	// SlowSync is the limit for a slow write. raftfsm.SlowSync has the reason.
+	SlowSync = 500 * time.Millisecond
 	// UnsteadyPatience is the Patience of a member whose log has paused. A hand-over then ends within two seconds.
 	UnsteadyPatience = 1500 * time.Millisecond
 	// BusyPatience is that of a member whose log has just had a long pause, or has had two, as during an image pull.
@@ -22,7 +22,7 @@ const (
 	maxApplyPatience = 10 * time.Second
 	// memory is how long a pause counts.
 	memory = time.Minute
-	// SlowWriteLimit is how many writes in a row must take half an election timeout before the disk counts as slow.
+	// SlowWriteLimit is how many writes in a row must be slow before a leader looks for a faster disk.
 	SlowWriteLimit = 3
 	// HandOverSyncs is how many syncs follow each other until a new leader serves: the last entries, the votes of the
 	// candidate and of a voter, and the first entries.
@@ -37,7 +37,7 @@ type Meter struct {
 	newestWrite   time.Duration
 	slowWrites    int // in a row
 	logPausedAt   time.Time
-	longPausesAt  [2]time.Time  // the ends of the last two writes above longPause, the newest first
+	longPausesAt  [2]time.Time  // the ends of the last two writes above SlowSync, the newest first
 	applyingSince time.Time     // zero between batches
 	applyPause    time.Duration // the longest one that still counts
 	applyPausedAt time.Time
@@ -52,7 +52,7 @@ func (m *Meter) NotePause(took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.logPausedAt = time.Now()
-	if took > longPause {
+	if took > SlowSync {
 		m.longPausesAt = [2]time.Time{time.Now(), m.longPausesAt[0]}
 	}
 }
@@ -64,7 +64,7 @@ func (m *Meter) NoteWrite(took time.Duration) (isSlow bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.newestWrite = took
-	if took < m.Election/2 {
+	if took < SlowSync {
 		m.slowWrites = 0
 		return false
 	}
