@@ -23,7 +23,7 @@ const handOverPoll = time.Millisecond
 
 var errHandingOver = errors.New("raftfsm: leadership is already being handed over")
 
-// HandOver hands leadership to the member with the ID to, or to the one with the most entries if to is 0. It returns
+// HandOver hands leadership to the member with the ID to, or to the best voter if to is 0. It returns
 // nil when a newer term has begun. This member stays the leader if the other one does not answer, or does not
 // catch up within an election timeout and the time of some syncs.
 func (n *Node) HandOver(ctx context.Context, to uint64) error {
@@ -59,10 +59,7 @@ func (e *elector) facts(term uint64) succession.Facts {
 	n := e.node
 	f := succession.Facts{Snapshot: n.snaps.Index.Load(), NewestWrite: n.logs.NewestWriteTime()}
 	for _, id := range n.role.otherVoters() {
-		peer := n.transport.Peer(id)
-		v := succession.Voter{ID: id, LongestWrite: peer.LongestWrite()}
-		v.Match, v.Follows = peer.Following(term, time.Now().Add(-n.cfg.HeartbeatTimeout))
-		f.Voters = append(f.Voters, v)
+		f.Voters = append(f.Voters, n.transport.Peer(id).Voter(id, term, time.Now().Add(-n.cfg.HeartbeatTimeout)))
 	}
 	return f
 }

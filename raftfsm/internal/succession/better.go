@@ -1,7 +1,6 @@
 package succession
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -30,11 +29,7 @@ const (
 
 // Better returns the voters for which a leader should leave for a reason, the best one first.
 func Better(f Facts, reason Reason) []Voter {
-	better := slices.DeleteFunc(slices.Clone(f.Voters), func(v Voter) bool { return !f.isBetter(v, reason) })
-	slices.SortStableFunc(better, func(a, b Voter) int {
-		return cmp.Or(cmp.Compare(a.QuorumTime, b.QuorumTime), cmp.Compare(a.LongestWrite, b.LongestWrite))
-	})
-	return better
+	return slices.DeleteFunc(Rank(f), func(v Voter) bool { return !f.isBetter(v, reason) })
 }
 
 func (f Facts) isBetter(v Voter, reason Reason) bool {

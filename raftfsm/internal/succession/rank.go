@@ -32,8 +32,8 @@ type Voter struct {
 	Follows bool   // it has answered the leader within a heartbeat timeout
 	Match   uint64 // it has the leader's log up to this index
 
-	// LongestWrite is that of the leader's recent calls with entries, with its round trip; 0 if there was none.
-	LongestWrite time.Duration
+	// These are the median and the longest of the leader's recent calls with entries. So they include a round trip.
+	UsualWrite, LongestWrite time.Duration // 0 if there was no call
 	// QuorumTime is the mean round trip to the slowest voter that it needs for a quorum. That does not depend on which
 	// voter leads. It is 0 if the voter was not asked, or takes no part.
 	QuorumTime time.Duration
@@ -50,6 +50,12 @@ func Rank(f Facts) []Voter {
 	isUnfit := func(v Voter) bool { return !v.Follows || v.Match < min(f.Snapshot, most) }
 	ranked := slices.DeleteFunc(slices.Clone(f.Voters), isUnfit)
 
-	slices.SortStableFunc(ranked, func(a, b Voter) int { return cmp.Compare(b.Match, a.Match) })
+	slices.SortStableFunc(ranked, func(a, b Voter) int {
+		return cmp.Or(
+			cmp.Compare(a.QuorumTime, b.QuorumTime),
+			cmp.Compare(b.Match, a.Match),
+			cmp.Compare(a.UsualWrite, b.UsualWrite),
+		)
+	})
 	return ranked
 }

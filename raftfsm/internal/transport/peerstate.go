@@ -10,6 +10,7 @@ import (
 
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/succession"
 )
 
 // maxHoldTime is how long the log is kept for a member that has adopted a database, and then takes no entries.
@@ -291,14 +292,16 @@ func (p *Peer) noteWriteTime(took time.Duration) {
 	p.link.writes.note(took)
 }
 
-// LongestWrite returns the duration of the longest recent call with entries; 0 if the member does not answer.
-func (p *Peer) LongestWrite() time.Duration {
+// Voter returns what the leader of term knows of the member. since is that of Following.
+func (p *Peer) Voter(id raft.ServerID, term uint64, since time.Time) succession.Voter {
+	match, follows := p.Following(term, since)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.silentSince.IsZero() {
-		return 0
+	return succession.Voter{
+		ID: id, Follows: follows, Match: match,
+		UsualWrite: p.link.writes.median(), LongestWrite: p.writePeak.Longest(),
 	}
-	return p.writePeak.Longest()
 }
 
 // holdLog keeps the log above index until the member has caught up, or makes no progress.
