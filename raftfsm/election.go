@@ -35,8 +35,7 @@ type elector struct {
 	leaderSeen  chan struct{}   // of capacity 1; a value means that there is a new leader
 
 	testsDisk   atomic.Bool                             // the write of diskAnswers runs
-	restsUntil  atomic.Pointer[time.Time]               // see skipElection
-	movedAt     atomic.Pointer[time.Time]               // when it last handed over for its link
+	skipsUntil  atomic.Pointer[time.Time]               // see skipElection
 	rival       atomic.Pointer[time.Time]               // when another member became a candidate; see hasRival
 	candidacies atomic.Uint32                           // of this member, since there was a leader
 	startedTerm atomic.Uint64                           // of the newest election that startElection has asked for
@@ -48,7 +47,7 @@ type elector struct {
 
 // skipElection lets other members go first after this one has failed as their leader. Its line may carry only votes.
 func (e *elector) skipElection() {
-	e.restsUntil.Store(new(time.Now().Add(2 * e.node.cfg.HeartbeatTimeout)))
+	e.skipsUntil.Store(new(time.Now().Add(2 * e.node.cfg.HeartbeatTimeout)))
 }
 
 // Campaign starts an election if this member is a voter and still follows leader. The caller must

@@ -57,26 +57,30 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 // facts returns what this leader of term knows without a call. Each choice of a successor begins here.
 func (e *elector) facts(term uint64) succession.Facts {
 	n := e.node
-	f := succession.Facts{Snapshot: n.snaps.Index.Load(), NewestWrite: n.logs.NewestWriteTime()}
+	f := succession.Facts{Now: time.Now(), Snapshot: n.snaps.Index.Load(), NewestWrite: n.logs.NewestWriteTime()}
 	for _, id := range n.role.otherVoters() {
 		f.Voters = append(f.Voters, n.transport.Peer(id).Voter(id, term, time.Now().Add(-n.cfg.HeartbeatTimeout)))
 	}
 	return f
 }
 
-// handOverFor is HandOver for a fault of this member. It reports whether it has succeeded.
-func (e *elector) handOverFor(reason succession.Reason, to raft.ServerID) bool {
+// handOverFor is HandOver for a fault of this member.
+func (e *elector) handOverFor(reason succession.Reason, to raft.ServerID) {
 	n := e.node
 	ctx, cancel := context.WithTimeout(n.ctx, changeTimeout)
 	defer cancel()
 
 	if err := n.HandOver(ctx, memberID(to)); err != nil {
 		n.log.Warn("leadership could not be handed over", "error", err)
-		return false
+		return
 	}
+	e.noteFault(reason)
+}
 
-	n.setbacks.lostLeadership.Add(string(reason))
-	return true
+// noteFault records why this member has handed over, and begins its rest.
+func (e *elector) noteFault(reason succession.Reason) {
+	e.node.setbacks.lostLeadership.Add(string(reason))
+	e.node.transport.NoteFault(succession.Fault{At: time.Now()})
 }
 
 // passOn keeps new entries back until the member has the whole log, which it needs to be elected. Then it asks the
@@ -144,7 +148,7 @@ func (e *elector) await(ctx context.Context, isDone func() (bool, error)) error 
 func (e *elector) giveWay(term uint64, to raft.ServerID, why string) {
 	n := e.node
 	e.resign(term)
-	n.setbacks.lostLeadership.Add(string(succession.NoProgress))
+	e.noteFault(succession.NoProgress)
 	n.log.Warn(why+"; handing leadership over", "to", string(to))
 	if err := n.transport.AskToCampaign(to); err != nil {
 		n.log.Warn("leadership could not be handed over; the other members will elect a new leader", "error", err)

@@ -239,7 +239,7 @@ func TestNoRestAfterAPlannedHandOver(t *testing.T) {
 		c := newCluster(t, network, 3, nil)
 		old, successor := c.leaderAndFollower()
 		c.handOverTo(successor)
-		if old.elector.restsUntil.Load() != nil {
+		if old.elector.skipsUntil.Load() != nil {
 			t.Error("the former leader skips an election")
 		}
 	})

@@ -38,7 +38,7 @@ func TestEntryStaysInItsTerm(t *testing.T) {
 					writer = leader
 				}
 				for _, p := range c.others(leader) {
-					p.elector.restsUntil.Store(new(time.Now().Add(time.Hour)))
+					p.elector.skipsUntil.Store(new(time.Now().Add(time.Hour)))
 					p.elector.startedTerm.Store(leader.Term() + 1)
 				}
 				var hasPaused atomic.Bool

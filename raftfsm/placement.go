@@ -19,8 +19,6 @@ const (
 	// comparePause is the time between two comparisons. After one without a faster voter, it is idleComparePause.
 	comparePause     = 15 * time.Second
 	idleComparePause = 45 * time.Second
-	// restAfterMove is how long a member that has handed over for its link does not take the leadership back.
-	restAfterMove = time.Hour
 
 	// A measurement has so many pings on each link, unless measureTime ends before.
 	measurePings = 60
@@ -67,9 +65,7 @@ func (e *elector) leadWithGoodLink() {
 		if len(to) > 0 {
 			n.log.Warn("another member reaches a quorum much faster than this one; handing leadership to it",
 				"round-trip", f.QuorumTime, "to", string(to[0].ID), "round-trip-there", to[0].QuorumTime)
-			if e.handOverFor(succession.SlowLink, to[0].ID) {
-				e.movedAt.Store(new(time.Now()))
-			}
+			e.handOverFor(succession.SlowLink, to[0].ID)
 		}
 	}
 }
@@ -108,9 +104,7 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 // much this member's is slower. A member with a slow disk would soon hand over again.
 func (e *elector) offerQuorumTime(leaderWrite time.Duration) time.Duration {
 	n := e.node
-	movedAt := e.movedAt.Load()
-	isResting := movedAt != nil && time.Since(*movedAt) < restAfterMove
-	if isResting || !e.works() || !n.role.isVoter() || n.disk.isSlow() {
+	if !e.works() || !n.role.isVoter() || n.disk.isSlow() {
 		return 0
 	}
 

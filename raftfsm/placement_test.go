@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"limpet/internal/testbed/sim"
+	"limpet/raftfsm/internal/succession"
 )
 
 // moveTime is how long a leader may need to leave a poor link.
@@ -62,13 +63,13 @@ func TestDistantLeaderAvoidsASlowerDisk(t *testing.T) {
 			leader.put("k", "v")
 			time.Sleep(time.Second)
 		}
-		fast.elector.movedAt.Store(new(time.Now()))
+		fast.elector.noteFault(succession.SlowLink)
 
 		term := leader.Term()
 		time.Sleep(moveTime)
 		leader.wantToLead(term)
 
-		fast.elector.movedAt.Store(nil)
+		fast.transport.NoteFault(succession.Fault{At: time.Now().Add(-succession.Rest)})
 		time.Sleep(moveTime)
 		if got := c.leader(); got != fast {
 			t.Errorf("member %d leads, want %d; %d has the slower disk", got.id, fast.id, slow.id)

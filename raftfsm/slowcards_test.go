@@ -224,7 +224,7 @@ func TestRaftsOwnElectionTakesOneTerm(t *testing.T) {
 		for _, p := range c.members {
 			p.elector.startedTerm.Store(term + 1)
 		}
-		c.others(old)[1].elector.restsUntil.Store(new(time.Now().Add(time.Hour)))
+		c.others(old)[1].elector.skipsUntil.Store(new(time.Now().Add(time.Hour)))
 
 		old.halt()
 		c.leader().wantToLead(term + 1)

@@ -263,7 +263,7 @@ func TestLeaderTakesTheTermOfTheWitness(t *testing.T) {
 		c := newWitnessCluster(t, network, 2)
 		old, next := c.leaderAndFollower()
 		old.put("k", "old")
-		term, rest := old.raft.CurrentTerm(), old.elector.restsUntil.Load()
+		term, rest := old.raft.CurrentTerm(), old.elector.skipsUntil.Load()
 		vote := link.Request{Op: link.ForcedVote, Term: term + 1, At: link.Position{Index: 1 << 20, Term: term}}
 		if resp := must(boardLinks{c, next.id}.Link(0).Call(t.Context(), vote)); !resp.Is(link.OK) {
 			t.Fatalf("the witness has not voted: %+v", resp)
@@ -271,7 +271,7 @@ func TestLeaderTakesTheTermOfTheWitness(t *testing.T) {
 		next.halt()
 		testtime.Until(t, "the old leader to step down", func() bool { return !old.role.leadsIn(term) })
 		c.leader().put("k", "new")
-		if old.elector.restsUntil.Load() != rest {
+		if old.elector.skipsUntil.Load() != rest {
 			t.Error("it has skipped an election, as if it had lost its quorum")
 		}
 	})

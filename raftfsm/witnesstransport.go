@@ -165,7 +165,7 @@ func (t *witnessTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, 
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *witnessTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
-	until := t.node.elector.restsUntil.Load()
+	until := t.node.elector.skipsUntil.Load()
 	if until != nil && time.Now().Before(*until) && len(t.node.role.voters()) > 2 {
 		return nil // not granted
 	}

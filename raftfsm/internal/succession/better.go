@@ -38,7 +38,7 @@ func (f Facts) isBetter(v Voter, reason Reason) bool {
 		return v.LongestWrite > 0 && v.LongestWrite <= f.NewestWrite/2
 	case SlowLink: // a full link may be slow only because its member leads
 		isMuchFaster := f.QuorumTime >= max(linkGainFactor*v.QuorumTime, v.QuorumTime+MinLinkGain)
-		return v.QuorumTime > 0 && isMuchFaster && !f.FillsLink
+		return v.QuorumTime > 0 && isMuchFaster && !f.FillsLink && f.restLeft(v) == 0
 	}
 	return false
 }

@@ -16,8 +16,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// Rest is how long a fault counts against a voter.
+const Rest = time.Hour
+
+// Fault is the last hand-over that a member has made without being asked to. The zero value means none.
+type Fault struct {
+	At time.Time
+}
+
 // Facts is what a leader knows about itself and the others.
 type Facts struct {
+	Now    time.Time
 	Voters []Voter // the other ones, without the witness
 
 	Snapshot    uint64        // the index of the leader's snapshot
@@ -31,6 +40,7 @@ type Voter struct {
 	ID      raft.ServerID
 	Follows bool   // it has answered the leader within a heartbeat timeout
 	Match   uint64 // it has the leader's log up to this index
+	Fault   Fault  // zero for a member of v0.8.0 or earlier
 
 	// These are the median and the longest of the leader's recent calls with entries. So they include a round trip.
 	UsualWrite, LongestWrite time.Duration // 0 if there was no call
@@ -54,8 +64,11 @@ func Rank(f Facts) []Voter {
 		return cmp.Or(
 			cmp.Compare(a.QuorumTime, b.QuorumTime),
 			cmp.Compare(b.Match, a.Match),
+			cmp.Compare(f.restLeft(a), f.restLeft(b)),
 			cmp.Compare(a.UsualWrite, b.UsualWrite),
 		)
 	})
 	return ranked
 }
+
+func (f Facts) restLeft(v Voter) time.Duration { return max(Rest-f.Now.Sub(v.Fault.At), 0) }

@@ -188,5 +188,5 @@ func (t *Transport) handleHeartbeat(rpc raft.RPC, handle func(raft.RPC)) {
 		rpc.Respond(nil, raft.ErrTransportShutdown)
 		return
 	}
-	t.answerWithDisk(rpc, handle)
+	t.answerWithMarks(rpc, handle)
 }

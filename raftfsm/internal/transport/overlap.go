@@ -30,13 +30,8 @@ func (t *Transport) NoteSync(took time.Duration) {
 
 func (t *Transport) hasFastDisk() bool { return t.fastSyncs.Load() >= fastSyncsNeeded }
 
-// answerWithDisk has handle answer a heartbeat, and marks the answer if this member has a fast disk.
-func (t *Transport) answerWithDisk(rpc raft.RPC, handle func(raft.RPC)) {
-	if !t.hasFastDisk() {
-		handle(rpc)
-		return
-	}
-
+// answerWithMarks has handle answer a heartbeat, and marks the answer if this member has a fast disk, or rests.
+func (t *Transport) answerWithMarks(rpc raft.RPC, handle func(raft.RPC)) {
 	answers := make(chan raft.RPCResponse, 1)
 	handle(raft.RPC{Command: rpc.Command, RespChan: answers})
 	if len(answers) == 0 {
@@ -44,16 +39,20 @@ func (t *Transport) answerWithDisk(rpc raft.RPC, handle func(raft.RPC)) {
 	}
 	answer := <-answers
 	if resp, ok := answer.Response.(*raft.AppendEntriesResponse); ok {
-		resp.Addr = []byte(fastDiskMark)
+		resp.ID = encodeFault(t.fault.Load())
+		if t.hasFastDisk() {
+			resp.Addr = []byte(fastDiskMark)
+		}
 	}
 	rpc.RespChan <- answer
 }
 
-// noteDisk records what the answer to a heartbeat says about the member's disk.
-func (p *Peer) noteDisk(answer *raft.AppendEntriesResponse) {
+// noteMarks records what the answer to a heartbeat says about the member.
+func (p *Peer) noteMarks(answer *raft.AppendEntriesResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.hasFastDisk = string(answer.Addr) == fastDiskMark
+	p.fault = decodeFault(answer.ID)
 }
 
 // affordsOverlapLocked reports whether the member has no card, and its calls do not queue up on a thin line.

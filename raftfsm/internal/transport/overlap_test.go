@@ -57,5 +57,5 @@ func sendHeartbeat(leader *Transport, id raft.ServerID, follower *Transport) {
 
 	follower.answerQuestion(rpc, req)
 	follower.handleHeartbeat(rpc, func(rpc raft.RPC) { rpc.Respond(new(raft.AppendEntriesResponse), nil) })
-	leader.Peer(id).noteDisk((<-answers).Response.(*raft.AppendEntriesResponse))
+	leader.Peer(id).noteMarks((<-answers).Response.(*raft.AppendEntriesResponse))
 }

@@ -54,7 +54,8 @@ type Peer struct {
 	removed                    bool   // it was removed from raft's configuration
 	appendStats                AppendStats
 	link                       linkTimes
-	hasFastDisk                bool // by its newest answer to a heartbeat
+	hasFastDisk                bool             // by its newest answer to a heartbeat
+	fault                      succession.Fault // likewise
 }
 
 func newPeerState() *Peer {
@@ -299,7 +300,7 @@ func (p *Peer) Voter(id raft.ServerID, term uint64, since time.Time) succession.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return succession.Voter{
-		ID: id, Follows: follows, Match: match,
+		ID: id, Follows: follows, Match: match, Fault: p.fault,
 		UsualWrite: p.link.writes.median(), LongestWrite: p.writePeak.Longest(),
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"limpet/raftfsm/internal/pace"
+	"limpet/raftfsm/internal/succession"
 
 	"github.com/hashicorp/raft"
 )
@@ -102,6 +103,7 @@ type Transport struct {
 	roundTrip                    atomic.Int64 // a time.Duration; see RoundTrip
 	mayOverlap                   atomic.Bool
 	fastSyncs                    atomic.Int32 // see fastSyncsNeeded
+	fault                        atomic.Pointer[succession.Fault]
 
 	mu          sync.Mutex // guards the fields below
 	peers       map[raft.ServerID]*Peer
@@ -181,7 +183,7 @@ func (t *Transport) AppendEntries(
 		t.NoteCall(id, began, err == nil && resp.Success, err)
 		if err == nil {
 			p.NoteRoundTrip(time.Since(began))
-			p.noteDisk(resp)
+			p.noteMarks(resp)
 		}
 		return err
 	}

@@ -93,7 +93,7 @@ func onWindow(t *testing.T, disk string, test func(*testing.T, *manualWindow)) {
 		for range timesKept {
 			w.k.Peer("b").NoteRoundTrip(distantRoundTrip)
 		}
-		w.k.Peer("b").noteDisk(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte(disk)}})
+		w.k.Peer("b").noteMarks(&raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{Addr: []byte(disk)}})
 		test(t, w)
 	})
 }
