@@ -80,7 +80,7 @@ func (e *elector) handOverFor(reason succession.Reason, to raft.ServerID) {
 // noteFault records why this member has handed over, and begins its rest.
 func (e *elector) noteFault(reason succession.Reason) {
 	e.node.setbacks.lostLeadership.Add(string(reason))
-	e.node.transport.NoteFault(succession.Fault{At: time.Now()})
+	e.node.transport.NoteFault(succession.Fault{At: time.Now(), WasCut: reason == succession.CutLink})
 }
 
 // passOn keeps new entries back until the member has the whole log, which it needs to be elected. Then it asks the

@@ -143,7 +143,7 @@ func (n *Node) openAll() error {
 	n.logs.OnDamage = n.onLogDamage // before the transport's goroutine reads the log
 	n.transport = transport.New(n.cfg.Transport, transport.Config{
 		Self: serverID(n.cfg.MemberID), Logger: n.log, HasResigned: n.role.hasResigned, IsFollower: n.role.isFollower,
-		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn,
+		Applied: n.cfg.Store.Applied, Answer: n.elector.answer, LeadsIn: n.role.leadsIn, Reaches: n.elector.offerReach,
 		Followers: n.role.followers, SnapshotIndex: snaps.Index.Load, CheckReadable: n.logs.CheckReadable,
 		Load: n.logs.Load, MaxEarlyBytes: n.cfg.queueBytes(), Images: snaps,
 		Screen: n.screen, QuorumTime: n.elector.offerQuorumTime, Push: n.cfg.push, OnGuarded: n.role.calls.NoteGuarded,
@@ -240,6 +240,7 @@ func (n *Node) startRaft(snaps *logdir.Dir, last uint64) error {
 	n.wg.Go(n.waitUntilCaughtUp)
 	n.wg.Go(n.elector.leadWithFastDisk)
 	n.wg.Go(n.elector.leadWithGoodLink)
+	n.wg.Go(n.elector.leadAllVoters)
 	n.wg.Go(n.elector.watchProgress)
 	n.wg.Go(n.fetcher.run)
 	n.wg.Go(n.elector.watchLeaderContact)

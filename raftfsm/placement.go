@@ -34,7 +34,7 @@ func (e *elector) leadWithFastDisk() {
 			continue
 		}
 
-		f := e.facts(n.raft.CurrentTerm())
+		f := e.factsWithReach()
 		if to := succession.Better(f, succession.SlowDisk); len(to) > 0 {
 			n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk",
 				"write", f.NewestWrite, "to", string(to[0].ID), "write-there", to[0].LongestWrite)
@@ -55,7 +55,7 @@ func (e *elector) leadWithGoodLink() {
 			continue
 		}
 
-		f := e.facts(n.raft.CurrentTerm())
+		f := e.factsWithReach()
 		e.addQuorumTimes(&f)
 		to := wins.Note(succession.Better(f, succession.SlowLink))
 		if len(wins) == 0 {
@@ -100,11 +100,16 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 	f.FillsLink = sendsImage || pace.LineTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
 }
 
+// wouldLead reports whether this member competes with a leader that works. With a slow disk, it would soon leave again.
+func (e *elector) wouldLead() bool {
+	return e.works() && e.node.role.isVoter() && !e.node.disk.isSlow()
+}
+
 // offerQuorumTime implements transport.Config.QuorumTime. Each commit waits for the leader's disk, so it adds by how
-// much this member's is slower. A member with a slow disk would soon hand over again.
+// much this member's is slower.
 func (e *elector) offerQuorumTime(leaderWrite time.Duration) time.Duration {
 	n := e.node
-	if !e.works() || !n.role.isVoter() || n.disk.isSlow() {
+	if !e.wouldLead() {
 		return 0
 	}
 
@@ -136,22 +141,24 @@ func (e *elector) slowestOfQuorum(timeOf func(raft.ServerID) time.Duration) time
 	return times[needed-1]
 }
 
-// measureRoundTrip returns the mean time of pings to a member. A ping that fails counts as an election timeout.
+// measureRoundTrip returns the mean time of pings to a member.
 func (e *elector) measureRoundTrip(id raft.ServerID) time.Duration {
-	n := e.node
 	var sum, count time.Duration
 	for end := time.Now().Add(measureTime); count < measurePings && time.Now().Before(end); count++ {
-		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.ElectionTimeout)
-		began := time.Now()
-		_, err := e.askContact(ctx, Server{ID: memberID(id)}, 0, 0)
-		took := time.Since(began)
-		cancel()
-
-		if err != nil {
-			took = n.cfg.ElectionTimeout
-		}
-		sum += took
-		wait.Sleep(n.ctx.Done(), pingPause)
+		sum += e.ping(id)
+		wait.Sleep(e.node.ctx.Done(), pingPause)
 	}
 	return sum / count
+}
+
+// ping returns the time of a call that needs no disk. One that fails counts as an election timeout.
+func (e *elector) ping(id raft.ServerID) time.Duration {
+	ctx, cancel := context.WithTimeout(e.node.ctx, e.node.cfg.ElectionTimeout)
+	defer cancel()
+
+	began := time.Now()
+	if _, err := e.askContact(ctx, Server{ID: memberID(id)}, 0, 0); err != nil {
+		return e.node.cfg.ElectionTimeout
+	}
+	return time.Since(began)
 }

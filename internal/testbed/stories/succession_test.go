@@ -1,9 +1,13 @@
 package stories
 
 import (
+	"net/http"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"limpet/internal/finding"
 	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
@@ -55,4 +59,109 @@ func TestLeadershipLeavesCardsThatPause(t *testing.T) {
 			s.violation("%s leads after %d elections, want %s after 3 at most", last.name, elections, distant.name)
 		}
 	}, "three")
+}
+
+func (s *story) cutBetween(a, b *board) {
+	s.step("cut between %s and %s", a.name, b.name)
+	s.cut(a, b)
+	s.cut(b, a)
+}
+
+// wantTerms checks how many terms have begun since one.
+func (s *story) wantTerms(since, least, most uint64) {
+	if got := s.term() - since; got < least || got > most {
+		s.violation("got %d new terms, want %d to %d", got, least, most)
+	}
+}
+
+func TestFollowerWithoutLinkToTheLeaderWritesAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		line            sim.Line
+		syncTime, limit time.Duration
+	}{
+		"Wi-Fi":      {line: wifi, limit: 8 * time.Second},
+		"slow cards": {line: vpn, syncTime: 200 * time.Millisecond, limit: 15 * time.Second},
+		"far":        {line: far, limit: 20 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onShapes(t, func(s *story) {
+				s.setLines(nil, c.line)
+				for _, b := range s.boards {
+					b.host.SetSyncTime(c.syncTime)
+				}
+				time.Sleep(12 * time.Second)
+				leader, followers := s.roles()
+				if len(followers) > 2 {
+					s.switchOff(followers[3])
+				}
+
+				term := s.term()
+				s.cutBetween(leader, followers[0])
+				w := s.writeSteadily(followers[0])
+				defer w.stop()
+				took := w.await(s)
+				s.step("a write after %v", took)
+				if took > c.limit {
+					s.violation("the follower has had no write for %v", took)
+				}
+				time.Sleep(10 * time.Second)
+				s.wantTerms(term, 1, 2)
+			}, "three", "five")
+		})
+	}
+}
+
+// TestFlappingLinkMovesTheLeaderOnce has a distant third member. While the link works, its ends would lead better.
+func TestFlappingLinkMovesTheLeaderOnce(t *testing.T) {
+	onShapes(t, func(s *story) {
+		leader, followers := s.roles()
+		s.setLines(followers[1], sim.Line{Delay: 25 * time.Millisecond})
+		term := s.term()
+		for range testtime.Size(2, 5) {
+			s.cutBetween(leader, followers[0])
+			time.Sleep(15 * time.Second)
+			s.healLines()
+			time.Sleep(100 * time.Second)
+		}
+		s.wantTerms(term, 1, 1)
+	}, "three")
+}
+
+func TestAbsentFollowerMovesNoLeader(t *testing.T) {
+	onShapes(t, func(s *story) {
+		s.setLines(nil, wifi)
+		_, followers := s.roles()
+		term := s.term()
+		for _, seconds := range []time.Duration{2, 4, 7, 20} {
+			s.network.Outage(followers[0].host, seconds*time.Second)
+			time.Sleep((seconds + 5) * time.Second)
+
+			s.kill(followers[0])
+			time.Sleep(seconds * time.Second)
+			s.start(followers[0])
+			s.awaitVoters()
+		}
+		s.wantTerms(term, 0, 0)
+	}, "three")
+}
+
+// TestLeaderStaysIfNoVoterReachesAll also has two boards that reach only their witness.
+func TestLeaderStaysIfNoVoterReachesAll(t *testing.T) {
+	onShapes(t, func(s *story) {
+		leader, followers := s.roles()
+		term := s.term()
+		s.cutBetween(leader, followers[0])
+		for i := 2; i < len(followers); i++ {
+			s.cutBetween(followers[1], followers[i])
+		}
+		time.Sleep(40 * time.Second)
+		s.wantTerms(term, 0, 0)
+
+		namesBoth := func(f finding.Finding) bool {
+			return f.Member == followers[0].name && strings.Contains(f.Text, leader.name+" cannot reach it")
+		}
+		if got := s.ask(leader, http.MethodGet, "/cluster").Findings; !slices.ContainsFunc(got, namesBoth) {
+			s.violation("no finding names both %s and %s: %v", leader.name, followers[0].name, got)
+		}
+	}, "five", "two and a witness")
 }

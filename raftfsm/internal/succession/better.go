@@ -16,6 +16,7 @@ const (
 	NoProgress Reason = "it had made no progress"
 	SlowDisk   Reason = "its disk was slow"
 	SlowLink   Reason = "its network link was slow"
+	CutLink    Reason = "it could not reach a running member"
 )
 
 const (
@@ -25,6 +26,8 @@ const (
 	MinLinkGain    = 20 * time.Millisecond
 	// winsNeeded is in how many comparisons in a row a voter must be better.
 	winsNeeded = 3
+	// settleTime is how long no link moves the leader after a hand-over for CutLink. That link may flap.
+	settleTime = 10 * time.Minute
 )
 
 // Better returns the voters for which a leader should leave for a reason, the best one first.
@@ -33,7 +36,14 @@ func Better(f Facts, reason Reason) []Voter {
 }
 
 func (f Facts) isBetter(v Voter, reason Reason) bool {
+	waitsForLinks := reason != SlowDisk && f.hasRecentCut()
+	if waitsForLinks || f.reach(v) < len(f.Reaches) {
+		return false
+	}
+
 	switch reason {
+	case CutLink:
+		return f.reach(v) > len(f.Reaches) && f.reach(v) == f.liveVoters()
 	case SlowDisk: // a busy card is fast between its pauses, so the longest write counts
 		return v.LongestWrite > 0 && v.LongestWrite <= f.NewestWrite/2
 	case SlowLink: // a full link may be slow only because its member leads
@@ -41,6 +51,22 @@ func (f Facts) isBetter(v Voter, reason Reason) bool {
 		return v.QuorumTime > 0 && isMuchFaster && !f.FillsLink && f.restLeft(v) == 0
 	}
 	return false
+}
+
+// liveVoters returns how many voters are reached by any. So a dead one does not count.
+func (f Facts) liveVoters() int {
+	reached := slices.Clone(f.Reaches)
+	for _, v := range f.Voters {
+		reached = append(reached, v.Reaches...)
+	}
+	slices.Sort(reached)
+	return len(slices.Compact(reached))
+}
+
+// hasRecentCut ignores the leader's own fault. If a restart has returned the lead to it, it may leave again.
+func (f Facts) hasRecentCut() bool {
+	isRecent := func(v Voter) bool { return v.Fault.WasCut && f.Now.Sub(v.Fault.At) < settleTime }
+	return slices.ContainsFunc(f.Voters, isRecent)
 }
 
 // Contest has, for each voter that was better in the last comparison, how often in a row it has been.

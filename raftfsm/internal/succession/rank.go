@@ -21,7 +21,8 @@ const Rest = time.Hour
 
 // Fault is the last hand-over that a member has made without being asked to. The zero value means none.
 type Fault struct {
-	At time.Time
+	At     time.Time
+	WasCut bool // its reason was CutLink
 }
 
 // Facts is what a leader knows about itself and the others.
@@ -29,10 +30,11 @@ type Facts struct {
 	Now    time.Time
 	Voters []Voter // the other ones, without the witness
 
-	Snapshot    uint64        // the index of the leader's snapshot
-	NewestWrite time.Duration // of the leader's log
-	QuorumTime  time.Duration // see Voter
-	FillsLink   bool          // the leader has sent enough to fill a slow link while QuorumTime was measured
+	Snapshot    uint64          // the index of the leader's snapshot
+	NewestWrite time.Duration   // of the leader's log
+	QuorumTime  time.Duration   // see Voter
+	Reaches     []raft.ServerID // see Voter
+	FillsLink   bool            // the leader has sent enough to fill a slow link while QuorumTime was measured
 }
 
 // Voter is a possible successor.
@@ -47,6 +49,8 @@ type Voter struct {
 	// QuorumTime is the mean round trip to the slowest voter that it needs for a quorum. That does not depend on which
 	// voter leads. It is 0 if the voter was not asked, or takes no part.
 	QuorumTime time.Duration
+	// Reaches has the voters with data that answer it, and itself. It is nil if it was not asked, or takes no part.
+	Reaches []raft.ServerID
 }
 
 // Rank returns the voters that could be elected, the best one first.
@@ -62,6 +66,7 @@ func Rank(f Facts) []Voter {
 
 	slices.SortStableFunc(ranked, func(a, b Voter) int {
 		return cmp.Or(
+			cmp.Compare(f.reach(b), f.reach(a)),
 			cmp.Compare(a.QuorumTime, b.QuorumTime),
 			cmp.Compare(b.Match, a.Match),
 			cmp.Compare(f.restLeft(a), f.restLeft(b)),
@@ -72,3 +77,6 @@ func Rank(f Facts) []Voter {
 }
 
 func (f Facts) restLeft(v Voter) time.Duration { return max(Rest-f.Now.Sub(v.Fault.At), 0) }
+
+// reach returns how many voters v reaches. If that is unknown, v counts as equal to the leader.
+func (f Facts) reach(v Voter) int { return cmp.Or(len(v.Reaches), len(f.Reaches)) }

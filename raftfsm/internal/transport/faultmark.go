@@ -10,11 +10,11 @@ import (
 // raft does not read the ID in the answer to a heartbeat. Since v0.9.0 it is empty, or has the member's last fault:
 //
 //	offset  size  is
-//	0       1     1; an ID begins with a digit or a letter
+//	0       1     anyFault or cutFault; an ID begins with a digit or a letter
 //	1       4     the age of the fault in seconds, big-endian
 const (
-	faultMarkVersion = 1
-	faultMarkBytes   = 5
+	anyFault, cutFault = 1, 2
+	faultMarkBytes     = 5
 )
 
 // NoteFault records that this member has handed over for a fault of its own.
@@ -25,13 +25,18 @@ func encodeFault(f *succession.Fault) []byte {
 	if f == nil || time.Since(f.At) >= succession.Rest {
 		return nil
 	}
-	return binary.BigEndian.AppendUint32([]byte{faultMarkVersion}, uint32(time.Since(f.At)/time.Second))
+
+	mark := []byte{anyFault}
+	if f.WasCut {
+		mark[0] = cutFault
+	}
+	return binary.BigEndian.AppendUint32(mark, uint32(time.Since(f.At)/time.Second))
 }
 
 func decodeFault(mark []byte) succession.Fault {
-	if len(mark) < faultMarkBytes || mark[0] != faultMarkVersion {
+	if len(mark) < faultMarkBytes || mark[0] > cutFault {
 		return succession.Fault{}
 	}
 	age := time.Duration(binary.BigEndian.Uint32(mark[1:])) * time.Second
-	return succession.Fault{At: time.Now().Add(-age)}
+	return succession.Fault{At: time.Now().Add(-age), WasCut: mark[0] == cutFault}
 }

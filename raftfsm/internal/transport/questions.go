@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -47,6 +48,8 @@ const (
 	Candidacy
 	// quorumTime asks in what time the member reaches a quorum. LastLog of a yes has it in nanoseconds.
 	quorumTime
+	// reach asks which voters answer the member (since v0.9.0). Addr of a yes has their IDs, each after a space.
+	reach
 )
 
 const (
@@ -109,22 +112,34 @@ func (t *Transport) Ask(id raft.ServerID, q Question) bool {
 
 // AskQuorumTime returns the result of Config.QuorumTime at a member; 0 if it gives none, or ctx ends.
 func (t *Transport) AskQuorumTime(ctx context.Context, id raft.ServerID, ownWrite time.Duration) time.Duration {
-	result := make(chan time.Duration, 1)
+	return time.Duration(t.askFact(ctx, id, Question{Kind: quorumTime, Stalled: ownWrite}).LastLog)
+}
+
+// AskReach returns the result of Config.Reaches at a member; nil if it gives none, or ctx ends.
+func (t *Transport) AskReach(ctx context.Context, id raft.ServerID) (ids []raft.ServerID) {
+	for reached := range bytes.FieldsSeq(t.askFact(ctx, id, Question{Kind: reach}).Addr) {
+		ids = append(ids, raft.ServerID(reached))
+	}
+	return ids
+}
+
+// askFact returns the answer of a member; the zero value if it gives none, or ctx ends.
+func (t *Transport) askFact(ctx context.Context, id raft.ServerID, q Question) (answer raft.AppendEntriesResponse) {
+	result := make(chan raft.AppendEntriesResponse, 1)
 	// Owner: the transport below; ends with the answer, or with its timeout.
 	go func() {
 		defer close(result)
-		resp, err := t.send(id, Question{Kind: quorumTime, Stalled: ownWrite})
+		resp, err := t.send(id, q)
 		if err == nil && resp.Term == 0 { // else it has refused a heartbeat
-			result <- time.Duration(resp.LastLog)
+			result <- *resp
 		}
 	}()
 
 	select {
-	case took := <-result:
-		return took
+	case answer = <-result:
 	case <-ctx.Done():
-		return 0
 	}
+	return answer
 }
 
 // send sends a question, and returns the answer.
@@ -153,6 +168,12 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 		return false
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
 		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)
+	case q.Kind == reach && t.cfg.Reaches != nil:
+		resp := new(raft.AppendEntriesResponse)
+		for _, id := range t.cfg.Reaches() {
+			resp.Addr = append(resp.Addr, " "+id...)
+		}
+		rpc.Respond(resp, nil)
 	case q.Kind <= Candidacy && t.cfg.Answer(raft.ServerID(req.ID), q):
 		rpc.Respond(new(raft.AppendEntriesResponse), nil)
 	default:

@@ -45,6 +45,8 @@ type Config struct {
 	Answer func(from raft.ServerID, q Question) bool
 	// QuorumTime returns this member's answer to AskQuorumTime. It may take some seconds.
 	QuorumTime func(leaderWrite time.Duration) time.Duration
+	// Reaches returns this member's answer to AskReach. It may take an election timeout.
+	Reaches func() []raft.ServerID
 	// Load, if set, returns the first of raft's entries with their data, which raft does not have.
 	Load func([]*raft.Log) ([]*raft.Log, error)
 	// MaxEarlyBytes bounds the entries that wait for a member that is slower than this leader's disk, besides the

@@ -1,0 +1,84 @@
+package raftfsm
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
+	"limpet/raftfsm/internal/succession"
+)
+
+// leadAllVoters hands leadership over if only the link between this member and a voter has failed. That voter could
+// serve no write. While all voters follow, it makes no call.
+func (e *elector) leadAllVoters() {
+	n := e.node
+	wins := succession.Contest{}
+	isMissing := func(v succession.Voter) bool { return !v.Follows }
+	nextTick := func() <-chan time.Time { return time.After(wait.UntilTick(n.cfg.ElectionTimeout)) }
+
+	for tick := nextTick(); wait.For(n.ctx.Done(), tick); {
+		tick = nextTick() // before the comparison, which may take as long
+		voters := e.facts(n.raft.CurrentTerm()).Voters
+		if !n.Leading() || len(voters) < 2 || !slices.ContainsFunc(voters, isMissing) {
+			clear(wins)
+			continue
+		}
+
+		f := e.factsWithReach()
+		if to := wins.Note(succession.Better(f, succession.CutLink)); len(to) > 0 {
+			n.log.Warn("another member reaches a voter that this one cannot reach; handing leadership to it",
+				"reaches", f.Reaches, "to", string(to[0].ID), "reaches-there", to[0].Reaches)
+			e.handOverFor(succession.CutLink, to[0].ID)
+			clear(wins)
+		}
+	}
+}
+
+// factsWithReach is facts, with whom this leader and its followers reach. All find that out in the same way. A
+// heartbeat would not do for the leader: its answer may wait for a disk.
+func (e *elector) factsWithReach() succession.Facts {
+	n := e.node
+	ctx, cancel := context.WithTimeout(n.ctx, 2*n.cfg.ElectionTimeout)
+	defer cancel()
+
+	f := e.facts(n.raft.CurrentTerm())
+	var wg sync.WaitGroup
+	for i, v := range f.Voters {
+		if v.Follows {
+			wg.Go(func() { f.Voters[i].Reaches = n.transport.AskReach(ctx, v.ID) }) // Owner: this call; ends with ctx.
+		}
+	}
+	f.Reaches = e.measureReach()
+	wg.Wait()
+	return f
+}
+
+// offerReach implements transport.Config.Reaches.
+func (e *elector) offerReach() []raft.ServerID {
+	if !e.wouldLead() {
+		return nil
+	}
+	return e.measureReach()
+}
+
+// measureReach returns this member, and the voters with data that answer a ping.
+func (e *elector) measureReach() []raft.ServerID {
+	ids := e.node.role.otherVoters()
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		// Owner: this call; ends with the ping.
+		wg.Go(func() {
+			if e.ping(id) >= e.node.cfg.ElectionTimeout {
+				ids[i] = ""
+			}
+		})
+	}
+	wg.Wait()
+
+	ids = slices.DeleteFunc(ids, func(id raft.ServerID) bool { return id == "" })
+	return append(ids, serverID(e.node.cfg.MemberID))
+}
