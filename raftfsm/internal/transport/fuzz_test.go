@@ -184,3 +184,19 @@ func FuzzDecodeQuestion(f *testing.F) {
 		}
 	})
 }
+
+func FuzzDecodeFault(f *testing.F) {
+	f.Add([]byte{anyFault, 0, 0, 0, 9})
+	f.Add([]byte{cutFault, 0xff, 0xff, 0xff, 0xff})
+	f.Add([]byte("123456789abcdef0"))
+	f.Fuzz(func(t *testing.T, mark []byte) {
+		got := decodeFault(mark)
+		isID := len(mark) > 0 && mark[0] >= '0'
+		if isID && !got.At.IsZero() {
+			t.Errorf("the ID %q gives the fault %+v", mark, got)
+		}
+		if got.At.After(time.Now()) {
+			t.Errorf("%x gives a fault in the future", mark)
+		}
+	})
+}
