@@ -39,11 +39,14 @@ func (n *Node) Setbacks() Setbacks {
 
 // noteEndOfLeadership is called when raft has ceased to lead in term. A hand-over records its own cause.
 func (n *Node) noteEndOfLeadership(term uint64) {
-	switch {
-	case n.proposer.isPaused.Load(), n.role.resignedTerm.Load() == term, !n.role.isVoter():
-	case n.DiskErr() != nil:
+	hasHandedOver := n.proposer.isPaused.Load() || n.role.resignedTerm.Load() == term
+	if hasHandedOver || !n.role.isVoter() {
+		return
+	}
+
+	if n.DiskErr() != nil {
 		n.setbacks.lostLeadership.Add("its disk had failed")
-	default:
+	} else {
 		n.setbacks.lostLeadership.Add(LostQuorum)
 	}
 }

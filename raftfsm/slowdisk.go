@@ -33,11 +33,13 @@ func (d *diskSpeed) isSlow() bool { return d.logs.SlowWriteTime() >= SlowSync }
 // logChange logs when the disk has become slow, and when it has ceased to be.
 func (d *diskSpeed) logChange() {
 	slow := d.isSlow()
-	switch {
-	case d.wasSlow.Swap(slow) == slow:
-	case slow:
+	if wasSlow := d.wasSlow.Swap(slow); wasSlow == slow {
+		return
+	}
+
+	if slow {
 		d.log.Warn("the disk of this member is slow", "p99", d.logs.SlowWriteTime(), "limit", SlowSync)
-	default:
+	} else {
 		d.log.Info("the disk of this member is no longer slow", "p99", d.logs.SlowWriteTime())
 	}
 }

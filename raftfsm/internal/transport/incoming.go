@@ -170,11 +170,14 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		return
 	}
 	t.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
-		switch req, ok := rpc.Command.(*raft.AppendEntriesRequest); {
-		case ok && t.answerQuestion(rpc, req):
-		case ok && t.cfg.IsFollower(req.Term):
+		req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+		if isAnswered := ok && t.answerQuestion(rpc, req); isAnswered {
+			return
+		}
+
+		if ok && t.cfg.IsFollower(req.Term) {
 			t.handleHeartbeat(rpc, handle)
-		default:
+		} else {
 			t.offer(rpc)
 		}
 	})

@@ -85,11 +85,10 @@ func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 		return q, 0, false
 	}
 	q = Question{Kind: QuestionKind(b[1]), Stalled: time.Duration(binary.BigEndian.Uint64(b[2:]))}
-	switch rest := b[questionBytes:]; {
-	case len(rest) < 8:
-	case q.Kind == Candidacy:
+	rest := b[questionBytes:]
+	if len(rest) >= 8 && q.Kind == Candidacy {
 		q.Term = binary.BigEndian.Uint64(rest)
-	case q.Kind == noQuestion:
+	} else if len(rest) >= 8 && q.Kind == noQuestion {
 		q.roundTrip = time.Duration(binary.BigEndian.Uint64(rest))
 		q.mayOverlap = len(rest) > 8 && rest[8] == 1
 	}

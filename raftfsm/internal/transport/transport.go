@@ -335,11 +335,13 @@ func (t *Transport) Peer(id raft.ServerID) *Peer {
 func (t *Transport) NoteCall(id raft.ServerID, sent time.Time, follows bool, err error) {
 	p := t.Peer(id)
 	defer p.noteConfirmed(sent, follows)
-	switch changed := p.noteContact(err); {
-	case !changed:
-	case err != nil:
+	if hasChanged := p.noteContact(err); !hasChanged {
+		return
+	}
+
+	if err != nil {
 		t.cfg.Logger.Debug("calls to a member fail", "member", string(id), "error", err)
-	default:
+	} else {
 		t.cfg.Logger.Debug("calls to a member work again", "member", string(id))
 	}
 }

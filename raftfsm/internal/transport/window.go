@@ -86,13 +86,19 @@ func (w *window) run() {
 func (w *window) sendDue() bool {
 	for w.calls.Load() < windowCalls {
 		req := w.peer.nextRequest(w.peer.roomInWindow())
-		switch {
-		case req != nil:
-			if !w.send(req, w.peer.answerTime()) {
+		if req != nil {
+			if isSent := w.send(req, w.peer.answerTime()); !isSent {
 				return false
 			}
+			continue
+		}
+
 		// An entry that is larger than the window needs a single call, which gets more time on a slow line.
-		case w.calls.Load() > 0, !w.peer.exceedsWindow(), !w.t.sendNext(w.id, w.peer):
+		needsSingleCall := w.calls.Load() == 0 && w.peer.exceedsWindow()
+		if !needsSingleCall {
+			return true
+		}
+		if isSent := w.t.sendNext(w.id, w.peer); !isSent {
 			return true
 		}
 	}
