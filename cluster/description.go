@@ -241,7 +241,7 @@ func (c *peerClient) askDescription(ctx context.Context, id uint64, request stri
 	}
 	d, err := readDescription(out.Value)
 	if err == nil && d.Health != nil {
-		// Any time between the request and the answer is right, so a slow line never looks like a wrong clock.
+		// Any time between the request and the answer is right, so a slow link never looks like a wrong clock.
 		clock := d.Health.ClockMs
 		d.Health.ClockOffsetMs = clock - min(max(clock, asked.UnixMilli()), time.Now().UnixMilli())
 	}

@@ -14,7 +14,7 @@ import (
 // alarms for disks that are no longer needed; the leader does so also for a member that is off. It reports whether it
 // must be called again soon, since a disk is full or has an alarm. Call it only after SetNode.
 //
-// It goes by the members that the leader reaches. Otherwise a full member with a bad line would stop the cluster.
+// It goes by the members that the leader reaches. Otherwise a full member with a bad link would stop the cluster.
 func (l *Local) UpdateDiskAlarms(ctx context.Context, isFull bool) (again bool) {
 	n, self := l.self.node.Load(), l.self.Identity().Member
 	alarmed := diskalarm.Members(n)

@@ -132,7 +132,7 @@ func (l *Local) ReadIndex(ctx context.Context, leader uint64) (uint64, error) {
 }
 
 // LeaderContact implements raftfsm.Peers. The request is the leader's ID and the term, 8 bytes each. The
-// answer has 1 byte that is 1 if the leader is silent, and the term and index of the member's last
+// answer has 1 byte that is 1 if it has lost the leader, and the term and index of the member's last
 // entry, 8 bytes each. All numbers are big-endian.
 func (l *Local) LeaderContact(ctx context.Context, member, leader, term uint64) (raftfsm.LeaderContact, error) {
 	req := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, leader), term)

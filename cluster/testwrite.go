@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// testWriteBytes is more than a packet holds, so a line with a wrong MTU drops the test write.
+	// testWriteBytes is more than a packet holds, so a link with a wrong MTU drops the test write.
 	testWriteBytes = 1600
 	// testWritePause is the time between two attempts, and between two questions to the voters.
 	testWritePause = 200 * time.Millisecond

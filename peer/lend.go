@@ -134,7 +134,7 @@ func (p *Port) withLent(id uint64, addrs []string) []string {
 }
 
 // spareDelay returns how long the addresses of a member have before its spare connection is used. That needs fewer
-// round trips, and would otherwise win on a slow line.
+// round trips, and would otherwise win on a slow link.
 func (p *Port) spareDelay(id uint64) time.Duration {
 	if p.Route(id).Borrowed {
 		return 0

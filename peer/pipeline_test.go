@@ -15,8 +15,8 @@ import (
 func TestDeadlinesOfAPipeline(t *testing.T) {
 	const timeout = 10 * time.Second
 	for bytes, want := range map[int]time.Duration{
-		minBytesPerSecond:     timeout + lineTime(minBytesPerSecond),
-		3 * maxPipelinedBytes: timeout + lineTime(maxPipelinedBytes),
+		minBytesPerSecond:     timeout + sendTime(minBytesPerSecond),
+		3 * maxPipelinedBytes: timeout + sendTime(maxPipelinedBytes),
 	} {
 		testtime.Simulate(t, func(t *testing.T) {
 			near, far := net.Pipe()

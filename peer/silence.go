@@ -31,7 +31,7 @@ const (
 	silenceCheck = 250 * time.Millisecond
 	// pingTimeout is the time from step 1 to step 2. Each step also allows for two round trips.
 	pingTimeout = 500 * time.Millisecond
-	// Step 3 waits for a call spareFactor times its lineTime longer. Its bytes may still be flowing, on a link that is
+	// Step 3 waits for a call spareFactor times its sendTime longer. Its bytes may still be flowing, on a link that is
 	// too full for a ping. So a large call, such as a database, ends only by its own deadline.
 	spareFactor = 3
 )
@@ -139,7 +139,7 @@ func (s *connSet) closeOvertaken(id uint64) {
 // isOvertaken reports whether a newer connection works, while c may not.
 func (c *conn) isOvertaken() bool {
 	now, due := c.set.now(), c.dueAt.get()
-	if now < due+spareFactor*lineTime(c.unanswered.Load()) {
+	if now < due+spareFactor*sendTime(c.unanswered.Load()) {
 		return false
 	}
 
@@ -160,14 +160,14 @@ func (c *conn) isWatched() bool { return c.counters != nil && (c.ownRaft || c.ow
 // noteWrite is called before so many bytes are written. The answer is due when all have passed the slowest link.
 func (c *conn) noteWrite(bytes int) {
 	if c.isWatched() {
-		c.dueAt.set(cmp.Or(c.dueAt.get(), c.set.now()) + lineTime(int64(bytes)))
+		c.dueAt.set(cmp.Or(c.dueAt.get(), c.set.now()) + sendTime(int64(bytes)))
 		c.unanswered.Add(int64(bytes))
 		wait.Signal(c.set.answerDue)
 	}
 }
 
-// lineTime returns how long so many bytes take at minBytesPerSecond.
-func lineTime(bytes int64) time.Duration {
+// sendTime returns how long so many bytes take at minBytesPerSecond.
+func sendTime(bytes int64) time.Duration {
 	return time.Duration(bytes) * (time.Second / minBytesPerSecond)
 }
 

@@ -83,7 +83,7 @@ func (c *raftConn) SetDeadline(t time.Time) error {
 // single calls before.
 func (c *raftConn) SetWriteDeadline(t time.Time) error {
 	c.deadline = time.Time{}
-	return c.Conn.SetWriteDeadline(t.Add(lineTime(maxPipelinedBytes)))
+	return c.Conn.SetWriteDeadline(t.Add(sendTime(maxPipelinedBytes)))
 }
 
 // SetReadDeadline implements net.Conn. A pipeline uses it for each answer, while it goes on writing.
@@ -96,11 +96,11 @@ func (c *raftConn) SetReadDeadline(t time.Time) error {
 
 // notePipelined is called before a pipeline writes so many bytes.
 func (c *raftConn) notePipelined(bytes int) {
-	left := lineTime(int64(bytes))
+	left := sendTime(int64(bytes))
 	if sentBy := c.sentBy.Load(); sentBy != nil {
 		left += max(time.Until(*sentBy), 0)
 	}
-	c.sentBy.Store(new(time.Now().Add(min(left, lineTime(maxPipelinedBytes)))))
+	c.sentBy.Store(new(time.Now().Add(min(left, sendTime(maxPipelinedBytes)))))
 }
 
 // Read implements net.Conn. It returns io.EOF if this member has closed the connection, since raft's decoder keeps no

@@ -45,7 +45,7 @@ type elector struct {
 	voteRequest atomic.Pointer[raft.RequestVoteRequest] // the newest one that raft has begun to handle
 }
 
-// skipElection lets other members go first after this one has failed as their leader. Its line may carry only votes.
+// skipElection lets other members go first after this one has failed as their leader. Its link may carry only votes.
 func (e *elector) skipElection() {
 	e.skipsUntil.Store(new(time.Now().Add(2 * e.node.cfg.HeartbeatTimeout)))
 }
@@ -155,8 +155,8 @@ func (e *elector) watchLeaderContact() {
 	every := n.cfg.HeartbeatTimeout / 10
 	for left := every; wait.Sleep(n.ctx.Done(), left); {
 		n.witness.copier.requestWithoutElection()
-		if n.raft.State() != raft.Leader && time.Since(n.raft.LastContact()) > compareAfterSilence {
-			n.history.noteSilence()
+		if n.raft.State() != raft.Leader && time.Since(n.raft.LastContact()) > compareAfterAbsence {
+			n.history.forgetComparison()
 		}
 		left = n.cfg.HeartbeatTimeout
 		if n.raft.State() == raft.Leader {

@@ -18,8 +18,8 @@ import (
 	"limpet/raftfsm/internal/transport"
 )
 
-// compareAfterSilence is the time without a leader after which another one may have been elected in the same term.
-const compareAfterSilence = 10 * time.Second
+// compareAfterAbsence is the time without a leader after which another one may have been elected in the same term.
+const compareAfterAbsence = 10 * time.Second
 
 var errOutdatedCall = errors.New("raftfsm: this member knows of more commits than the leader's call")
 
@@ -43,7 +43,7 @@ type historyCheck struct {
 
 // load must be called before any call is screened.
 func (h *historyCheck) load(man *logdir.Manifest) {
-	h.noteSilence()
+	h.forgetComparison()
 	applied := h.node.cfg.Store.Applied()
 	if applied <= max(man.Index, man.Image) { // entries up to an image may be other ones than were committed
 		return
@@ -53,8 +53,8 @@ func (h *historyCheck) load(man *logdir.Manifest) {
 	}
 }
 
-// noteSilence is called when this member may have missed a change of the leader.
-func (h *historyCheck) noteSilence() { h.compared.Store(new(raftlog.Position)) }
+// forgetComparison is called when this member may have missed a change of the leader.
+func (h *historyCheck) forgetComparison() { h.compared.Store(new(raftlog.Position)) }
 
 // agreesWith reports whether the leader of term has passed the check. Until then its index says nothing about the
 // database of this member. The histories may still part after a call that ends before the committed entry.

@@ -295,7 +295,7 @@ func TestEachLeaderIsCompared(t *testing.T) {
 			{term: 5, proof: &raft.InstallSnapshotRequest{Term: 5, LastLogIndex: 5, LastLogTerm: 2}},
 		} {
 			if c.silence {
-				m.history.noteSilence()
+				m.history.forgetComparison()
 			}
 			next := appendOf(c.term, 2, []*raft.Log{{Index: 6, Term: c.term, Type: raft.LogNoop}})
 			got := []bool{m.passes(next), m.passes(next), m.passes(c.proof), m.passes(next)} // a refusal may be lost

@@ -97,7 +97,7 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 	wg.Wait()
 
 	sendsImage := slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Transfer.Bytes > 0 })
-	f.FillsLink = sendsImage || pace.LineTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
+	f.FillsLink = sendsImage || pace.SendTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
 }
 
 // wouldLead reports whether this member competes with a leader that works. With a slow disk, it would soon leave again.

@@ -96,7 +96,7 @@ func (e *elector) progress(began time.Time) succession.Progress {
 	committed := n.raft.CommitIndex()
 	e.commits.Note(committed, n.raft.LastIndex())
 	if e.commits.At(committed) == 0 { // later entries must not put the limit off, and one call has about a megabyte
-		e.commits.Excuse(pace.LineTime(min(n.logs.UnappliedBytes(), 2*maxBatchBytes)))
+		e.commits.Excuse(pace.SendTime(min(n.logs.UnappliedBytes(), 2*maxBatchBytes)))
 	}
 
 	p := succession.Progress{

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// witnessProbePause is the time between two tests of the line with a large packet, while a board is away.
+	// witnessProbePause is the time between two tests of the link with a large packet, while a board is away.
 	witnessProbePause = 10 * time.Second
 	// witnessProbeBytes fills a packet. A witness of v0.8.0 or earlier makes its connections without small segments.
 	witnessProbeBytes = 1600
@@ -85,7 +85,7 @@ func (f *witnessFeed) wait(c chan struct{}) {
 }
 
 // answers reports whether raft may count the witness as reachable. raft uses that only to step down without a
-// quorum. It would do so after one timeout, which a slow line with a batch on it does not allow.
+// quorum. It would do so after one timeout, which a slow link with a batch on it does not allow.
 func (f *witnessFeed) answers() bool {
 	c, err := f.node.witness.link(f.id)
 	return err == nil && c.Silence() < 2*f.node.cfg.HeartbeatTimeout && !c.Newest().Is(link.Failed) &&
@@ -212,7 +212,7 @@ func (f *witnessFeed) noteBoards(boards boardProgress, last uint64) (haveChanged
 	return f.boardsAway.Swap(!boards.answer) == boards.answer
 }
 
-// probe sends a large packet. The boards may be away because this member's line drops these. Then it must lose the
+// probe sends a large packet. The boards may be away because this member's link drops these. Then it must lose the
 // witness, too.
 func (f *witnessFeed) probe() error {
 	if err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, witnessProbeBytes)}); err != nil {

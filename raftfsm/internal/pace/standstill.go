@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// LineTime returns how long so many bytes take on the slowest line that limpet is made for.
-func LineTime(bytes int) time.Duration { return time.Duration(bytes) * time.Second / (64 << 10) }
+// SendTime returns how long so many bytes take on the slowest link that limpet is made for.
+func SendTime(bytes int) time.Duration { return time.Duration(bytes) * time.Second / (64 << 10) }
 
 // Standstill measures for how long an index has not moved although it is behind another one. It may be used
 // concurrently.

@@ -115,7 +115,7 @@ func (t *Transport) Confirm(ctx context.Context, check LeaderCheck) error {
 // NoteReturn sends a heartbeat of term to a member whose last call has failed. raft would first finish its pause, of up
 // to 0.7 heartbeat timeouts.
 func (t *Transport) NoteReturn(id raft.ServerID, term uint64) {
-	if !t.Peer(id).isSilent() {
+	if !t.Peer(id).isFailing() {
 		return
 	}
 	c := t.confirmer

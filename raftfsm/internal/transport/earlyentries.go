@@ -125,7 +125,7 @@ func (t *Transport) sendNext(id raft.ServerID, p *Peer) bool {
 func (p *Peer) queueEarly(header raft.RPCHeader, entries []*raft.Log, maxBytes int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.silentSince.IsZero() {
+	if !p.failsSince.IsZero() {
 		p.stopEarlyLocked()
 		return
 	}

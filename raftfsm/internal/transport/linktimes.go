@@ -40,7 +40,7 @@ func (p *Peer) NoteRoundTrip(took time.Duration) {
 func (p *Peer) MeanRoundTrip() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.silentSince.IsZero() {
+	if !p.failsSince.IsZero() {
 		return time.Hour
 	}
 
@@ -66,7 +66,7 @@ func (p *Peer) needsWindow() bool {
 }
 
 func (p *Peer) needsWindowLocked() bool {
-	return p.silentSince.IsZero() && !p.interrupted && !p.removed && time.Now().Before(p.link.poorUntil)
+	return p.failsSince.IsZero() && !p.interrupted && !p.removed && time.Now().Before(p.link.poorUntil)
 }
 
 // answerTime returns the time after which the answer to a call is overdue.

@@ -55,7 +55,7 @@ func (p *Peer) noteMarks(answer *raft.AppendEntriesResponse) {
 	p.fault = decodeFault(answer.ID)
 }
 
-// affordsOverlapLocked reports whether the member has no card, and its calls do not queue up on a thin line.
+// affordsOverlapLocked reports whether the member has no card, and its calls do not queue up on a thin link.
 func (p *Peer) affordsOverlapLocked() bool {
 	return p.hasFastDisk && p.link.writes.median() < 2*p.link.heartbeats.shortest()+pace.ShortWait
 }
@@ -66,8 +66,8 @@ func (t *Transport) decideOverlap(term uint64) (mayOverlap bool) {
 	for _, id := range t.cfg.Followers(term) {
 		p := t.Peer(id)
 		p.mu.Lock()
-		isSilent := !p.silentSince.IsZero()
-		mayOverlap = mayOverlap && (isSilent || p.affordsOverlapLocked())
+		isFailing := !p.failsSince.IsZero()
+		mayOverlap = mayOverlap && (isFailing || p.affordsOverlapLocked())
 		p.mu.Unlock()
 	}
 

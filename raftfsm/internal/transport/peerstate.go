@@ -29,7 +29,7 @@ type Peer struct {
 	sendSignal chan struct{} // of capacity 1; a value makes sendDue look for something to send
 
 	mu      sync.Mutex // guards the fields below
-	changed *sync.Cond // signals changes of early, silentSince, resets, interrupted and removed
+	changed *sync.Cond // signals changes of early, failsSince, resets, interrupted and removed
 	// Entries that are sent while this leader's disk writes them; nil if there are none.
 	early        *earlyEntries
 	header       raft.RPCHeader
@@ -45,7 +45,7 @@ type Peer struct {
 	writeTime    time.Duration // duration of the last call with entries, including the round trip
 	writePeak    pace.Peak     // of writeTime
 	// Time of the first failed call since its last answer; zero if the last call was answered.
-	silentSince time.Time
+	failsSince time.Time
 	// Since when its disk has refused all entries, and until when it gets none; zero if it has stored the last ones.
 	refusedSince, refusalPause time.Time
 	logHold                    *logHold
@@ -85,20 +85,20 @@ func (p *Peer) reset(interrupted bool) {
 // retry on a new connection. raft doubles its pause after each failure, and a member that returns has to sit that out.
 const unreachableAfter = 25 * time.Millisecond
 
-// isSilent reports whether the last call has failed.
-func (p *Peer) isSilent() bool {
+// isFailing reports whether the last call has failed.
+func (p *Peer) isFailing() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.silentSince.IsZero()
+	return !p.failsSince.IsZero()
 }
 
-// awaitAnswer returns true when the member answers, or at once if it has been silent for less than patience.
+// awaitAnswer returns true when the member answers, or at once if it has failed for less than patience.
 // It returns false if the wait has become useless: the member was removed, or this member stops or
 // has ceased to lead.
 func (p *Peer) awaitAnswer(patience time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for resets := p.resets; !p.silentSince.IsZero() && time.Since(p.silentSince) >= patience; {
+	for resets := p.resets; !p.failsSince.IsZero() && time.Since(p.failsSince) >= patience; {
 		if p.interrupted || p.removed || p.resets != resets {
 			return false
 		}
@@ -135,8 +135,8 @@ func (p *Peer) noteContact(err error) (changed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		changed = !p.silentSince.IsZero()
-		p.newestAnswer, p.silentSince = time.Now(), time.Time{}
+		changed = !p.failsSince.IsZero()
+		p.newestAnswer, p.failsSince = time.Now(), time.Time{}
 		if changed {
 			p.changed.Broadcast()
 		}
@@ -146,8 +146,8 @@ func (p *Peer) noteContact(err error) (changed bool) {
 		return changed
 	}
 	p.answersSince = time.Time{}
-	if changed = p.silentSince.IsZero(); changed {
-		p.silentSince = time.Now()
+	if changed = p.failsSince.IsZero(); changed {
+		p.failsSince = time.Now()
 	}
 	return changed
 }
@@ -171,7 +171,7 @@ func (p *Peer) Following(term uint64, since time.Time) (match uint64, follows bo
 	if p.matchTerm == term {
 		match = p.match
 	}
-	return match, p.silentSince.IsZero() && p.confirmedAt.After(since.Add(-2*p.link.heartbeats.median()))
+	return match, p.failsSince.IsZero() && p.confirmedAt.After(since.Add(-2*p.link.heartbeats.median()))
 }
 
 // SetMatch records that a witness needs no entry up to index.

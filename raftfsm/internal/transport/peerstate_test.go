@@ -54,7 +54,7 @@ func TestAppendsWaitForContact(t *testing.T) {
 			<-sent
 			p := k.Peer("b")
 			p.mu.Lock()
-			p.silentSince = p.silentSince.Add(-2 * unreachableAfter)
+			p.failsSince = p.failsSince.Add(-2 * unreachableAfter)
 			p.mu.Unlock()
 			sent = raftAppend(k, 3, next, next)
 			select {

@@ -16,7 +16,7 @@ import (
 //	offset  size  is
 //	 0      1     version: 1; an address begins with a digit or a letter
 //	 1      1     Kind
-//	 2      8     Stalled in nanoseconds, big-endian
+//	 2      8     by the Kind, Stalled, leaderWrite or sendTime in nanoseconds, big-endian
 //	10      8     the applied index of the sender, big-endian
 //	18            for CanFollow, padding (up to v0.8.0); for Candidacy, Term in 8 bytes, big-endian;
 //	              for an ordinary heartbeat, roundTrip in nanoseconds, likewise, and a 1 if mayOverlap (since v0.8.0);
@@ -25,14 +25,14 @@ import (
 // An error means no. A member of an earlier release takes a question for a heartbeat of term 1, and refuses that
 // without an error. So it says yes whenever its raft runs.
 type Question struct {
-	Kind QuestionKind
-	// Stalled is for how long the leader has made no progress; 0 if the leader is to stay. An ordinary heartbeat has
-	// the time that the newest entries may take on the line, and quorumTime the time of a write of the leader.
-	Stalled time.Duration
-	Term    uint64 // of a Candidacy
+	Kind    QuestionKind
+	Stalled time.Duration // of CanFollow and CanLead: how long the leader has made no progress; 0 if it is to stay
+	Term    uint64        // of a Candidacy
 
-	roundTrip  time.Duration // to the receiver of an ordinary heartbeat
-	mayOverlap bool          // see Transport.MayOverlap
+	leaderWrite time.Duration // of quorumTime: the median write of the leader
+	sendTime    time.Duration // of an ordinary heartbeat: how long the entries on their way may take
+	roundTrip   time.Duration // to the receiver of an ordinary heartbeat
+	mayOverlap  bool          // see Transport.MayOverlap
 }
 
 // QuestionKind says what is asked.
@@ -64,9 +64,20 @@ func questionField(heartbeat *raft.AppendEntriesRequest) *[]byte {
 	return &heartbeat.Leader
 }
 
+// duration returns the field that the bytes at offset 2 have.
+func (q *Question) duration() *time.Duration {
+	switch q.Kind {
+	case noQuestion:
+		return &q.sendTime
+	case quorumTime:
+		return &q.leaderWrite
+	}
+	return &q.Stalled
+}
+
 func encodeQuestion(q Question, applied uint64) []byte {
 	b := append(make([]byte, 0, questionBytes), questionVersion, byte(q.Kind))
-	b = binary.BigEndian.AppendUint64(b, uint64(q.Stalled))
+	b = binary.BigEndian.AppendUint64(b, uint64(*q.duration()))
 	b = binary.BigEndian.AppendUint64(b, applied)
 	switch q.Kind {
 	case Candidacy:
@@ -84,7 +95,10 @@ func decodeQuestion(b []byte) (q Question, applied uint64, ok bool) {
 	if len(b) < questionBytes || b[0] != questionVersion {
 		return q, 0, false
 	}
-	q = Question{Kind: QuestionKind(b[1]), Stalled: time.Duration(binary.BigEndian.Uint64(b[2:]))}
+
+	q.Kind = QuestionKind(b[1])
+	*q.duration() = time.Duration(binary.BigEndian.Uint64(b[2:]))
+
 	rest := b[questionBytes:]
 	if len(rest) >= 8 && q.Kind == Candidacy {
 		q.Term = binary.BigEndian.Uint64(rest)
@@ -111,7 +125,7 @@ func (t *Transport) Ask(id raft.ServerID, q Question) bool {
 
 // AskQuorumTime returns the result of Config.QuorumTime at a member; 0 if it gives none, or ctx ends.
 func (t *Transport) AskQuorumTime(ctx context.Context, id raft.ServerID, ownWrite time.Duration) time.Duration {
-	return time.Duration(t.askFact(ctx, id, Question{Kind: quorumTime, Stalled: ownWrite}).LastLog)
+	return time.Duration(t.askFact(ctx, id, Question{Kind: quorumTime, leaderWrite: ownWrite}).LastLog)
 }
 
 // AskReach returns the result of Config.Reaches at a member; nil if it gives none, or ctx ends.
@@ -161,12 +175,12 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 	switch {
 	case q.Kind == noQuestion:
 		t.noteGuardMark(req)
-		t.behind.Excuse(q.Stalled)
+		t.behind.Excuse(q.sendTime)
 		t.roundTrip.Store(int64(q.roundTrip))
 		t.mayOverlap.Store(q.mayOverlap)
 		return false
 	case q.Kind == quorumTime && t.cfg.QuorumTime != nil:
-		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.Stalled))}, nil)
+		rpc.Respond(&raft.AppendEntriesResponse{LastLog: uint64(t.cfg.QuorumTime(q.leaderWrite))}, nil)
 	case q.Kind == reach && t.cfg.Reaches != nil:
 		resp := new(raft.AppendEntriesResponse)
 		for _, id := range t.cfg.Reaches() {
@@ -182,7 +196,7 @@ func (t *Transport) answerQuestion(rpc raft.RPC, req *raft.AppendEntriesRequest)
 }
 
 // LeftBehind returns for how long this member has applied nothing, although its leader has applied more. excused is
-// how much of that a slow line could explain.
+// how much of that a slow link could explain.
 func (t *Transport) LeftBehind() (stood, excused time.Duration) {
 	return t.behind.At(t.cfg.Applied()), t.behind.Excused()
 }

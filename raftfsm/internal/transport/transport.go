@@ -206,7 +206,7 @@ func (t *Transport) AppendEntries(
 	}
 	if len(req.Entries) == 0 {
 		// A member that restarts needs such a call before it serves, and raft would repeat it up to a second later.
-		if _, err := t.sendPart(id, at, p, req, resp); err == nil || !p.isSilent() || !p.awaitAnswer(0) {
+		if _, err := t.sendPart(id, at, p, req, resp); err == nil || !p.isFailing() || !p.awaitAnswer(0) {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (t *Transport) AppendEntries(
 
 // heartbeatNote returns what the next heartbeat tells a member.
 func (t *Transport) heartbeatNote(p *Peer, term uint64) Question {
-	note := Question{Stalled: pace.LineTime(int(p.callBytes.Load())), roundTrip: p.shortestRoundTrip()}
+	note := Question{sendTime: pace.SendTime(int(p.callBytes.Load())), roundTrip: p.shortestRoundTrip()}
 	note.mayOverlap = note.roundTrip >= longRoundTrip && t.decideOverlap(term)
 	t.roundTrip.Store(int64(note.roundTrip))
 	return note
@@ -396,7 +396,7 @@ func (t *Transport) fastestBy(
 	for _, i := range ids {
 		p := t.Peer(i)
 		p.mu.Lock()
-		ok, d := p.silentSince.IsZero() && p.writeTime > 0, timeLocked(p)
+		ok, d := p.failsSince.IsZero() && p.writeTime > 0, timeLocked(p)
 		p.mu.Unlock()
 		if ok && (id == "" || d < took) {
 			id, took = i, d

@@ -93,7 +93,7 @@ func (w *window) sendDue() bool {
 			continue
 		}
 
-		// An entry that is larger than the window needs a single call, which gets more time on a slow line.
+		// An entry that is larger than the window needs a single call, which gets more time on a slow link.
 		needsSingleCall := w.calls.Load() == 0 && w.peer.exceedsWindow()
 		if !needsSingleCall {
 			return true
