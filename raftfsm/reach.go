@@ -67,18 +67,12 @@ func (e *elector) offerReach() []raft.ServerID {
 
 // measureReach returns this member, and the voters with data that answer a ping.
 func (e *elector) measureReach() []raft.ServerID {
-	ids := e.node.role.otherVoters()
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		// Owner: this call; ends with the ping.
-		wg.Go(func() {
-			if e.ping(id) >= e.node.cfg.ElectionTimeout {
-				ids[i] = ""
-			}
-		})
+	reached := []raft.ServerID{serverID(e.node.cfg.MemberID)}
+	others := e.node.role.otherVoters()
+	for i, took := range timesOf(others, e.ping) {
+		if took < e.node.cfg.ElectionTimeout {
+			reached = append(reached, others[i])
+		}
 	}
-	wg.Wait()
-
-	ids = slices.DeleteFunc(ids, func(id raft.ServerID) bool { return id == "" })
-	return append(ids, serverID(e.node.cfg.MemberID))
+	return reached
 }
