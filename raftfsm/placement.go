@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/succession"
@@ -87,6 +88,7 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 	n := e.node
 	began := time.Now()
 	sentBefore := n.transport.EntryBytesSent()
+	fullBefore := socket.FullRounds.Load()
 
 	var wg sync.WaitGroup
 	for i, v := range f.Voters {
@@ -97,7 +99,9 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 	wg.Wait()
 
 	sendsImage := slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Transfer.Bytes > 0 })
-	f.FillsLink = sendsImage || pace.SendTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
+	sendsEntries := pace.SendTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
+	uploads := socket.FullRounds.Load() > fullBefore // such as a backup, or a snapshot for a client
+	f.FillsLink = sendsImage || sendsEntries || uploads
 }
 
 // wouldLead reports whether this member competes with a leader that works. With a slow disk, it would soon leave again.

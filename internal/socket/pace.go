@@ -3,6 +3,7 @@ package socket
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"limpet/internal/platform"
@@ -32,6 +33,9 @@ const (
 	minPollPause = time.Millisecond
 	maxPollPause = 100 * time.Millisecond
 )
+
+// FullRounds counts the rounds in which a real connection of this process had more to send than its link carried.
+var FullRounds atomic.Int64
 
 // pacedConn is a connection whose writes keep the queues on its path short.
 type pacedConn struct {
@@ -136,6 +140,9 @@ func (c *pacedConn) endRoundLocked(flight platform.Flight) {
 	}
 	c.window = int(min(wanted, float64(limit)))
 
+	if _, isReal := c.Conn.(*Conn); isReal && c.wasFull { // simulated members share a process, but no link
+		FullRounds.Add(1)
+	}
 	c.written = flight.Unacknowledged
 	c.acknowledged = 0
 	c.wasFull = false
