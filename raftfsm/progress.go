@@ -116,10 +116,11 @@ func (e *elector) progress(began time.Time) succession.Progress {
 	return p
 }
 
-// findStall asks the other voters only if this leader's own facts show no stall.
+// findStall asks the other voters only if this leader's own facts show no stall, and an entry waits for them.
 func (e *elector) findStall(began time.Time, askWitness bool) succession.Stall {
 	p := e.progress(began)
-	if succession.StallOf(p).For == 0 && p.Voters > 2 {
+	hasUncommitted := e.node.raft.CommitIndex() < e.node.raft.LastIndex()
+	if succession.StallOf(p).For == 0 && p.Voters > 2 && hasUncommitted {
 		p.LacksFollowers = !e.quorumCanFollow(0, func(s Server) bool { return askWitness || !s.Witness })
 		p.Watched = max(time.Since(began), 1)
 	}
