@@ -63,7 +63,8 @@ func (c *cluster) usePoorLink(seed uint64) {
 		c.links[m].StartPauses(poorlink.Scans)
 		for _, other := range c.Voters() {
 			if other != m {
-				m.Host.Configure(fmt.Sprintf("route add %s dev %s src %s", other.Host.IP(), poorDevice, m.Host.IP()))
+				route := fmt.Sprintf("route add %s dev %s src %s", other.Host.IP(), poorDevice, m.Host.IP())
+				m.Host.Configure(route + " " + poorlink.Cubic)
 			}
 		}
 	}
