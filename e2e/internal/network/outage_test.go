@@ -52,6 +52,19 @@ func TestOutageBetweenTwo(t *testing.T) {
 	})
 }
 
+// TestFollowerWritesWithoutItsLinkToTheLeader needs a hand-over to the third board. The steps show how long that takes.
+func TestFollowerWritesWithoutItsLinkToTheLeader(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, threeBoards)
+	c.addIPv4()
+	c.found()
+
+	leader := c.leader()
+	follower := c.otherBoards(leader)[0]
+	c.cut("the leader and a follower", c.network.Between(leader.port, follower.port), 0, c.boards...)
+	c.checkAtEnd()
+}
+
 // cutOff makes a machine lose every frame for length, or until all other boards have written without it if that takes
 // longer.
 func (c *cluster) cutOff(role string, m *machine, length time.Duration) {
