@@ -9,7 +9,8 @@ import (
 )
 
 // The idle members are measured for trafficWindow. The traffic of their start ends within trafficWarmUp.
-const trafficWarmUp, trafficWindow = 15 * time.Second, time.Minute
+// limpet compares the links of its members every 45 s, so the window is a multiple of that.
+const trafficWarmUp, trafficWindow = 15 * time.Second, 90 * time.Second
 
 // siteLink describes the connection of each host.
 type siteLink struct {
