@@ -9,8 +9,6 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
-
-	"limpet/internal/socket"
 )
 
 // connListener is a net.Listener for the incoming connections of one kind.
@@ -57,7 +55,7 @@ func (s *StreamLayer) Dial(address string, timeout time.Duration) (net.Conn, err
 }
 
 // minBytesPerSecond is the slowest network on which messages of raft arrive before their deadline.
-const minBytesPerSecond = socket.MinBytesPerSecond
+const minBytesPerSecond = 64 << 10
 
 // maxPipelinedBytes is how much a pipeline has written at most, and has no answer for.
 const maxPipelinedBytes = 1 << 20

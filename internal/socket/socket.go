@@ -62,7 +62,7 @@ func Wrap(c net.Conn) net.Conn {
 	}
 
 	if needsPacing(c) {
-		return &pacedConn{Conn: wrapped, raw: c, window: 2 * minWindow}
+		return &pacedConn{Conn: wrapped, raw: c, window: 4 * minWindow}
 	}
 	return wrapped
 }
