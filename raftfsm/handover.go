@@ -58,6 +58,7 @@ func (n *Node) HandOver(ctx context.Context, to uint64) error {
 func (e *elector) facts(term uint64) succession.Facts {
 	n := e.node
 	f := succession.Facts{Now: time.Now(), Snapshot: n.snaps.Index.Load(), NewestWrite: n.logs.NewestWriteTime()}
+	f.UsualWrite = n.logs.MedianWriteTime()
 	for _, id := range n.role.otherVoters() {
 		f.Voters = append(f.Voters, n.transport.Peer(id).Voter(id, term, time.Now().Add(-n.cfg.HeartbeatTimeout)))
 	}

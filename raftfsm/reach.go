@@ -13,7 +13,7 @@ import (
 )
 
 // leadAllVoters hands leadership over if only the link between this member and a voter has failed. That voter could
-// serve no write. While all voters follow, it makes no call.
+// serve no write. Once the link works again, the successor hands back if its disk is much slower.
 func (e *elector) leadAllVoters() {
 	n := e.node
 	wins := succession.Contest{}
@@ -22,17 +22,24 @@ func (e *elector) leadAllVoters() {
 
 	for tick := nextTick(); wait.For(n.ctx.Done(), tick); {
 		tick = nextTick() // before the comparison, which may take as long
-		voters := e.facts(n.raft.CurrentTerm()).Voters
-		if !n.Leading() || len(voters) < 2 || !slices.ContainsFunc(voters, isMissing) {
+		if !n.Leading() || len(n.role.otherVoters()) < 2 {
 			clear(wins)
 			continue
 		}
 
-		f := e.factsWithReach()
-		if to := wins.Note(succession.Better(f, succession.CutLink)); len(to) > 0 {
-			n.log.Warn("another member reaches a voter that this one cannot reach; handing leadership to it",
-				"reaches", f.Reaches, "to", string(to[0].ID), "reaches-there", to[0].Reaches)
-			e.handOverFor(succession.CutLink, to[0].ID)
+		f := e.facts(n.raft.CurrentTerm())
+		reason := succession.HealedLink
+		if slices.ContainsFunc(f.Voters, isMissing) {
+			reason = succession.CutLink
+		}
+		if reason == succession.CutLink || len(succession.Better(f, reason)) > 0 { // a healthy cluster makes no call
+			f = e.factsWithReach()
+		}
+
+		if to := wins.Note(succession.Better(f, reason)); len(to) > 0 {
+			n.log.Warn("handing leadership to a member that reaches all running voters",
+				"reason", string(reason), "reaches", f.Reaches, "to", string(to[0].ID))
+			e.handOverFor(reason, to[0].ID)
 			clear(wins)
 		}
 	}

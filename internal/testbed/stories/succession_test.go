@@ -127,6 +127,25 @@ func TestFlappingLinkMovesTheLeaderOnce(t *testing.T) {
 	}, "three")
 }
 
+func TestLeadReturnsFromASlowCardAfterACut(t *testing.T) {
+	testtime.Long(t)
+	onShapes(t, func(s *story) {
+		leader, followers := s.roles()
+		followers[1].host.SetSyncTime(200 * time.Millisecond)
+		term := s.term()
+		s.cutBetween(leader, followers[0])
+		time.Sleep(10 * time.Second)
+		s.healLines()
+		s.wantCalm(20 * time.Second)
+
+		time.Sleep(11 * time.Minute)
+		s.wantTerms(term, 2, 2)
+		if last, _ := s.roles(); last != leader {
+			s.violation("%s leads, want %s again", last.name, leader.name)
+		}
+	}, "three")
+}
+
 func TestAbsentFollowerMovesNoLeader(t *testing.T) {
 	onShapes(t, func(s *story) {
 		s.setLines(nil, wifi)

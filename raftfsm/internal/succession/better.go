@@ -17,10 +17,11 @@ const (
 	SlowDisk   Reason = "its disk was slow"
 	SlowLink   Reason = "its network link was slow"
 	CutLink    Reason = "it could not reach a running member"
+	HealedLink Reason = "a faster member could reach all others again"
 )
 
 const (
-	// A voter is much faster if the leader's quorum time is linkGainFactor times its own, and MinLinkGain longer. With
+	// A voter is much faster if the leader's time is linkGainFactor times its own, and MinLinkGain longer. With
 	// a factor of 2, equal links that lose a tenth of their packets would move the leader by chance every few days.
 	linkGainFactor = 3
 	MinLinkGain    = 20 * time.Millisecond
@@ -47,10 +48,15 @@ func (f Facts) isBetter(v Voter, reason Reason) bool {
 	case SlowDisk: // a busy card is fast between its pauses, so the longest write counts
 		return v.LongestWrite > 0 && v.LongestWrite <= f.NewestWrite/2
 	case SlowLink: // a full link may be slow only because its member leads
-		isMuchFaster := f.QuorumTime >= max(linkGainFactor*v.QuorumTime, v.QuorumTime+MinLinkGain)
-		return v.QuorumTime > 0 && isMuchFaster && !f.FillsLink && f.restLeft(v) == 0
+		return isMuchFaster(v.QuorumTime, f.QuorumTime) && !f.FillsLink && !f.rests(v)
+	case HealedLink: // the cut may have forced the lead onto a slow card
+		return v.Fault.WasCut && isMuchFaster(v.UsualWrite, f.UsualWrite)
 	}
 	return false
+}
+
+func isMuchFaster(theirs, ours time.Duration) bool {
+	return theirs > 0 && ours >= max(linkGainFactor*theirs, theirs+MinLinkGain)
 }
 
 // liveVoters returns how many voters are reached by any. So a dead one does not count.

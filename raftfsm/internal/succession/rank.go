@@ -30,11 +30,11 @@ type Facts struct {
 	Now    time.Time
 	Voters []Voter // the other ones, without the witness
 
-	Snapshot    uint64          // the index of the leader's snapshot
-	NewestWrite time.Duration   // of the leader's log
-	QuorumTime  time.Duration   // see Voter
-	Reaches     []raft.ServerID // see Voter
-	FillsLink   bool            // the leader has sent enough to fill a slow link while QuorumTime was measured
+	Snapshot                uint64          // the index of the leader's snapshot
+	UsualWrite, NewestWrite time.Duration   // of the leader's log
+	QuorumTime              time.Duration   // see Voter
+	Reaches                 []raft.ServerID // see Voter
+	FillsLink               bool            // the leader has sent enough to fill a slow link while QuorumTime was measured
 }
 
 // Voter is a possible successor.
@@ -69,14 +69,21 @@ func Rank(f Facts) []Voter {
 			cmp.Compare(f.reach(b), f.reach(a)),
 			cmp.Compare(a.QuorumTime, b.QuorumTime),
 			cmp.Compare(b.Match, a.Match),
-			cmp.Compare(f.restLeft(a), f.restLeft(b)),
-			cmp.Compare(a.UsualWrite, b.UsualWrite),
+			cmp.Compare(f.cost(a), f.cost(b)),
 		)
 	})
 	return ranked
 }
 
-func (f Facts) restLeft(v Voter) time.Duration { return max(Rest-f.Now.Sub(v.Fault.At), 0) }
+func (f Facts) rests(v Voter) bool { return f.Now.Sub(v.Fault.At) < Rest }
+
+// cost returns how long a write takes at v. A recent fault weighs more than a VPN, and less than a very slow card.
+func (f Facts) cost(v Voter) time.Duration {
+	if f.rests(v) {
+		return v.UsualWrite + 100*time.Millisecond
+	}
+	return v.UsualWrite
+}
 
 // reach returns how many voters v reaches. If that is unknown, v counts as equal to the leader.
 func (f Facts) reach(v Voter) int { return cmp.Or(len(v.Reaches), len(f.Reaches)) }

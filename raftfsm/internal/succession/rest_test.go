@@ -49,7 +49,7 @@ func (w *world) measure(i int) (reaches []raft.ServerID, quorumTime time.Duratio
 }
 
 func (w *world) facts() Facts {
-	f := Facts{Now: w.now, NewestWrite: w.writes[w.leader]}
+	f := Facts{Now: w.now, NewestWrite: w.writes[w.leader], UsualWrite: w.writes[w.leader]}
 	f.Reaches, f.QuorumTime = w.measure(w.leader)
 	for i, id := range w.ids {
 		trip := w.trips[w.leader][i]
@@ -81,7 +81,7 @@ func (w *world) step(reason Reason) bool {
 
 // TestLeadershipComesToRest checks that no voter leads twice while the facts stay, even after its rest has ended.
 func TestLeadershipComesToRest(t *testing.T) {
-	reasons := []Reason{SlowDisk, SlowLink, CutLink}
+	reasons := []Reason{SlowDisk, SlowLink, CutLink, HealedLink}
 	moves := make(map[Reason]int)
 	for seed := range uint64(2000) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -101,7 +101,7 @@ func TestLeadershipComesToRest(t *testing.T) {
 		}
 	}
 
-	if len(moves) != len(reasons) {
-		t.Errorf("got the moves %v, want some for each reason", moves)
+	if len(moves) != len(reasons)-1 {
+		t.Errorf("got the moves %v, want some for each reason but a healed link", moves)
 	}
 }

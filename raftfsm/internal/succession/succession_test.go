@@ -46,8 +46,8 @@ func TestSuccessors(t *testing.T) {
 		"one long write": {
 			voters: []Voter{{UsualWrite: 200 * ms}, {UsualWrite: 9 * ms, LongestWrite: 900 * ms}}, want: "ba",
 		},
-		"a recent fault":  {voters: []Voter{{Fault: recent}, {UsualWrite: 50 * ms}}, want: "ba"},
-		"the older fault": {voters: []Voter{{Fault: recent}, {Fault: oldCut}}, want: "ba"},
+		"a recent fault":   {voters: []Voter{{Fault: recent}, {UsualWrite: 50 * ms}}, want: "ba"},
+		"a very slow card": {voters: []Voter{{UsualWrite: 200 * ms}, {Fault: recent}}, want: "ba"},
 		"a fault after its rest": {
 			voters: []Voter{{UsualWrite: 50 * ms}, {Fault: Fault{At: now.Add(-Rest)}}}, want: "ba",
 		},
@@ -104,6 +104,18 @@ func TestSuccessors(t *testing.T) {
 		},
 		"a voter of an earlier release": {
 			reason: CutLink, leader: Facts{Reaches: ids("La")}, voters: []Voter{{}, {}}, absent: "b",
+		},
+		"back from a slow card": {
+			reason: HealedLink, leader: Facts{UsualWrite: 200 * ms, Reaches: ids("Lab")},
+			voters: []Voter{{UsualWrite: ms}, {UsualWrite: 5 * ms, Reaches: ids("Lab"), Fault: oldCut}}, want: "b",
+		},
+		"not back while the cut lasts": {
+			reason: HealedLink, leader: Facts{UsualWrite: 200 * ms, Reaches: ids("Lab")},
+			voters: []Voter{{}, {UsualWrite: 5 * ms, Reaches: ids("Lb"), Fault: oldCut}},
+		},
+		"not back among equal cards": {
+			reason: HealedLink, leader: Facts{UsualWrite: 30 * ms},
+			voters: []Voter{{UsualWrite: 20 * ms, Fault: oldCut}},
 		},
 		"a second cut after nine minutes": {
 			reason: CutLink, leader: Facts{Reaches: ids("La")},
