@@ -88,10 +88,8 @@ func (s *gatewayStream) SendMsg(m any) error {
 	if err := s.ServerStream.SendMsg(m); err != nil {
 		return err
 	}
-	select {
-	case <-s.written:
-		return nil
-	case <-s.Context().Done():
+	if !wait.For(s.Context().Done(), s.written) {
 		return context.Cause(s.Context())
 	}
+	return nil
 }

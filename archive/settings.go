@@ -131,11 +131,7 @@ func (s *Shipper) shipSettingsUntilDone(ctx context.Context) {
 				pause = s.slowRetry()
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-s.settingsDue:
-		case <-time.After(pause):
-		}
+		wait.SleepOrWake(ctx.Done(), s.settingsDue, pause)
 	}
 }
 

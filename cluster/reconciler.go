@@ -87,11 +87,8 @@ func (r *reconciler) run(ctx context.Context) {
 			}
 			lastDiscovery = time.Now()
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.SleepOrWake(ctx.Done(), r.self.wake, wait.UntilTick(stepInterval)) {
 			return
-		case <-time.After(wait.UntilTick(stepInterval)):
-		case <-r.self.wake:
 		}
 	}
 }

@@ -76,11 +76,7 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 		if err := s.act(&sight, verdict, &rival); err != nil || verdict == site.Proceed {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-		case <-s.self.wake:
-		case <-time.After(pause):
-		}
+		wait.SleepOrWake(ctx.Done(), s.self.wake, pause)
 	}
 }
 

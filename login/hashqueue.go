@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"limpet/internal/wait"
 )
 
 // Limits of the queue. A failing source is one for which guessLimiter.isFailing is true.
@@ -34,10 +36,8 @@ func (q *hashQueue) acquire(ctx context.Context, source string) error {
 	if w == nil {
 		return err
 	}
-	select {
-	case <-w.ready:
+	if wait.For(ctx.Done(), w.ready) {
 		return nil
-	case <-ctx.Done():
 	}
 	q.mu.Lock()
 	i := slices.Index(q.waiters, w)

@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // acceptedEntry is an entry that another member has sent to this leader. While the log is being written, it waits in
@@ -21,10 +23,7 @@ type acceptedEntry struct {
 }
 
 func (a *acceptedEntry) answer(err error) {
-	select {
-	case a.done <- err:
-	default:
-	}
+	wait.TrySend(a.done, err)
 }
 
 // accept gives a to raft, at once or after the current write of the log.

@@ -3,6 +3,8 @@ package raftfsm
 import (
 	"context"
 	"fmt"
+
+	"limpet/internal/wait"
 )
 
 // LocalProgress is how far this member has committed, applied and stored the log. The numbers only
@@ -57,10 +59,8 @@ func (n *Node) CheckRaftLoop(ctx context.Context) error {
 		}()
 	}
 	n.loopCheckMu.Unlock()
-	select {
-	case <-asked:
-		return nil
-	case <-ctx.Done():
+	if !wait.For(ctx.Done(), asked) {
 		return fmt.Errorf("raft's main goroutine does not answer: %w", ctx.Err())
 	}
+	return nil
 }

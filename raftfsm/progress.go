@@ -39,13 +39,7 @@ func (e *elector) works() bool {
 // missing heartbeats.
 func (e *elector) watchProgress() {
 	n := e.node
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-e.writeHangs:
-		case <-time.After(wait.UntilTick(n.cfg.ElectionTimeout)):
-		}
+	for wait.SleepOrWake(n.ctx.Done(), e.writeHangs, wait.UntilTick(n.cfg.ElectionTimeout)) {
 		e.leaveIfStalled(n.raft.CurrentTerm())
 	}
 }

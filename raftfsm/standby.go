@@ -19,14 +19,7 @@ const (
 // connect during an election, and each connection takes three round trips.
 func (e *elector) standBy() {
 	n := e.node
-	for {
-		select {
-		case <-n.ctx.Done():
-			return
-		case <-e.leaderSeen:
-		case <-time.After(wait.UntilTick(standbyPause)):
-		}
-
+	for wait.SleepOrWake(n.ctx.Done(), e.leaderSeen, wait.UntilTick(standbyPause)) {
 		leader := n.Leader()
 		if leader == 0 || leader == n.cfg.MemberID || !n.role.isVoter() {
 			continue

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"limpet/internal/plural"
+	"limpet/internal/wait"
 	"limpet/raftfsm/internal/transport"
 	"limpet/witness/link"
 )
@@ -45,10 +46,7 @@ type waitReason struct {
 
 // request makes run copy the log of a witness. It does not block.
 func (w *witnessCopier) request(id raft.ServerID) {
-	select {
-	case w.due <- id:
-	default:
-	}
+	wait.TrySend(w.due, id)
 }
 
 // requestWithoutElection is for a member that has missed its own promotion, or that of the witness. It asks the

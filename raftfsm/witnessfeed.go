@@ -77,11 +77,7 @@ func (f *witnessFeed) hasEnded() bool {
 
 // wait returns after a value on c, or after a tick.
 func (f *witnessFeed) wait(c chan struct{}) {
-	select {
-	case <-c:
-	case <-time.After(f.tick):
-	case <-f.node.ctx.Done():
-	}
+	wait.SleepOrWake(f.node.ctx.Done(), c, f.tick)
 }
 
 // answers reports whether raft may count the witness as reachable. raft uses that only to step down without a

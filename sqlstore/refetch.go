@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -103,12 +105,10 @@ func (s *Store) scanMended(scan func() error) error {
 	}
 	ctx, cancel := context.WithTimeout(r.stopping, mendTimeout)
 	defer cancel()
-	select {
-	case <-mendEnded:
-		return scan()
-	case <-ctx.Done():
+	if !wait.For(ctx.Done(), mendEnded) {
 		return err
 	}
+	return scan()
 }
 
 // refetch returns the row that err names from the sources. It returns err if that names none, or no source has it.

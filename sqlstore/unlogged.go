@@ -3,6 +3,8 @@ package sqlstore
 import (
 	"errors"
 	"math"
+
+	"limpet/internal/wait"
 )
 
 // AllLogged is the argument of SetLogged if the raft log has each entry before it is published, as is usual.
@@ -40,9 +42,7 @@ func (d *diskWriter) awaitLogged(index uint64) error {
 		if d.s.adopting.Load() {
 			return errUnlogged
 		}
-		select {
-		case <-progress:
-		case <-d.quit:
+		if !wait.For(d.quit, progress) {
 			return errUnlogged
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/internal/wait"
 )
 
 const (
@@ -80,9 +81,7 @@ func (c *Console) Run(ctx context.Context) {
 			Totals: c.cfg.Metrics.Totals(), at: time.Now(), syncP99: max(status.Sync, status.Syncing).Seconds(),
 			diskBytes: float64(c.cfg.Wear.Bytes()), size: float64(c.cfg.Store.Stats().Size),
 		})
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
+		if !wait.For(ctx.Done(), ticker.C) {
 			return
 		}
 	}

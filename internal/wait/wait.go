@@ -11,6 +11,17 @@ import (
 // Sleep waits for d. It returns false if done is closed before.
 func Sleep(done <-chan struct{}, d time.Duration) bool { return For(done, time.After(d)) }
 
+// SleepOrWake is Sleep, but a signal on wake ends it early.
+func SleepOrWake(done, wake <-chan struct{}, d time.Duration) bool {
+	select {
+	case <-done:
+		return false
+	case <-wake:
+	case <-time.After(d):
+	}
+	return true
+}
+
 // UntilTick returns the time until the clock next shows a multiple of period. Loops that sleep so long wake together.
 // That saves energy, since waking an idle process costs more than their work.
 func UntilTick(period time.Duration) time.Duration {

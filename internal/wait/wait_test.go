@@ -83,3 +83,19 @@ func TestAccept(t *testing.T) {
 		})
 	}
 }
+
+func TestSleepOrWake(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		done, wake := make(chan struct{}), make(chan struct{}, 1)
+		time.AfterFunc(10*time.Second, func() { Signal(wake) })
+		time.AfterFunc(90*time.Second, func() { close(done) })
+
+		began := time.Now()
+		for _, seconds := range []time.Duration{10, 70, 90} {
+			goesOn := SleepOrWake(done, wake, time.Minute)
+			if got := time.Since(began); got != seconds*time.Second || goesOn == IsClosed(done) {
+				t.Errorf("got %t after %v, want an end after %d s", goesOn, got, seconds)
+			}
+		}
+	})
+}

@@ -4,6 +4,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -29,10 +31,7 @@ type logQueue struct {
 // Write queues a line. It waits only if no earlier line is still being written.
 func (q *logQueue) Write(line []byte) (int, error) {
 	if drained := q.add(line); drained != nil {
-		select {
-		case <-drained:
-		case <-time.After(maxLogWait):
-		}
+		wait.Sleep(drained, maxLogWait)
 	}
 	return len(line), nil
 }

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 
 	"github.com/hashicorp/raft"
+
+	"limpet/internal/wait"
 )
 
 // A pushed commit hint gets no answer, which saves CPU time. It has the term and the index, each in 8 bytes,
@@ -39,8 +41,6 @@ func (t *Transport) ReceivePush(leader raft.ServerID, message []byte) {
 	case <-t.pushedHints:
 	default:
 	}
-	select {
-	case t.pushedHints <- commitHint{header: headerOf(leader), term: term, index: index}:
-	default: // another connection was faster
-	}
+	// If this fails, another connection was faster.
+	wait.TrySend(t.pushedHints, commitHint{header: headerOf(leader), term: term, index: index})
 }
