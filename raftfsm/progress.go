@@ -187,8 +187,7 @@ func (e *elector) quorumCanFollow(stalled time.Duration, isAsked func(Server) bo
 		if !s.Witness {
 			return n.transport.Ask(serverID(s.ID), transport.Question{Kind: transport.CanFollow, Stalled: stalled})
 		}
-		probe := link.Request{Op: link.Ping, Data: make([]byte, witnessProbeBytes)}
-		_, err := n.witness.call(n.ctx, serverID(s.ID), probe)
+		_, err := n.witness.call(n.ctx, serverID(s.ID), link.Request{Op: link.Ping})
 		return err == nil
 	})
 }

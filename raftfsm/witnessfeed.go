@@ -14,10 +14,6 @@ import (
 )
 
 const (
-	// witnessProbePause is the time between two tests of the link with a large packet, while a board is away.
-	witnessProbePause = 10 * time.Second
-	// witnessProbeBytes fills a packet. A witness of v0.8.0 or earlier makes its connections without small segments.
-	witnessProbeBytes = 1600
 	// witnessIdleHeartbeat is the time between two heartbeats to a witness that is not needed.
 	witnessIdleHeartbeat = 2 * time.Second
 	// witnessTrimPause and witnessIdlePause are the least times between two new bases of a witness: if it has
@@ -58,7 +54,6 @@ type witnessFeed struct {
 	// The fields below are only for the goroutine of run.
 	inStep       bool      // the logs were compared, and no request has failed since
 	base         uint64    // the newest base that the witness is known to have
-	probed       time.Time // when a large packet has last come back
 	baseSet      time.Time // when this feed last tried to set one
 	boardsStored uint64
 	boardsMoved  time.Time // when the boards last had all entries, or stored more
@@ -188,8 +183,6 @@ func (f *witnessFeed) sendNext() (sent bool, err error) {
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
-	case boards.enough && !boards.answer && time.Since(f.probed) > witnessProbePause:
-		return true, f.probe()
 	case haveChanged:
 		return true, f.call(link.Request{Op: link.Heartbeat})
 	case base > f.base && base >= f.log.snaps.Index.Load() && time.Since(f.baseSet) > basePause(c):
@@ -206,16 +199,6 @@ func (f *witnessFeed) noteBoards(boards boardProgress, last uint64) (haveChanged
 		f.boardsStored, f.boardsMoved = boards.stored, time.Now()
 	}
 	return f.boardsAway.Swap(!boards.answer) == boards.answer
-}
-
-// probe sends a large packet. The boards may be away because this member's link drops these. Then it must lose the
-// witness, too.
-func (f *witnessFeed) probe() error {
-	if err := f.call(link.Request{Op: link.Heartbeat, Data: make([]byte, witnessProbeBytes)}); err != nil {
-		return err
-	}
-	f.probed = time.Now()
-	return nil
 }
 
 func basePause(c *link.Client) time.Duration {
