@@ -173,3 +173,6 @@ func OpenPort(member, url string) Finding {
 	return KubernetesOpen.About(member,
 		"Every user who reaches "+url+" on "+member+" can read and change all Kubernetes data, even Secrets.")
 }
+
+// KeyIsMissing says why a copy was not used. If a salvage asks a question with this text, the command asks for the key.
+const KeyIsMissing = "it is encrypted, and its recovery key is missing (--recovery-key-file)"

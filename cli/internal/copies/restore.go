@@ -291,6 +291,15 @@ func (r *backupRestore) useLine(line *archive.Line) error {
 		return fmt.Errorf("%s has the backups of %d clusters; choose one with --cluster:%s",
 			r.source, len(r.place.Lines), backupplace.LinesText(r.place.Lines))
 	}
+
+	if r.keys == nil && line.Summary().Encrypted {
+		typed, err := recoverykey.AskForMissing(r.c)
+		if err != nil {
+			return err
+		}
+		r.keys = archive.RecoveryKeys(typed)
+	}
+
 	line.Keys = r.keys
 	r.line = line
 	return r.checkTime()

@@ -7,13 +7,17 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/archive"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
+	"limpet/internal/encryption"
+	"limpet/internal/finding"
 	"limpet/internal/plural"
 	"limpet/server"
 )
@@ -73,17 +77,29 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
 }
 
+// salvageMember begins again if the user types a recovery key in place of accepting a loss.
 func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys) (server.Salvaged, error) {
 	cfg.Backup.Place = cmp.Or(cfg.Backup.Place, os.Getenv("LIMPET_BACKUP"))
 	progress := new(fileProgress)
 	defer progress.clear()
-	return server.Salvage(c.Context, cfg, server.Salvaging{
+
+	var typed encryption.RecoveryKeys
+	var typingErr error
+	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
 		Checking: server.Checking{Progress: progress.update}, Keys: keys,
 		Confirm: func(warning string) bool {
 			progress.clear()
-			return program.Agrees(c, warning+"\nType yes to salvage it anyway:\n")
+			_, _ = fmt.Fprintln(c.App.ErrWriter, warning)
+			if strings.Contains(warning, finding.KeyIsMissing) {
+				typed, typingErr = recoverykey.AskForMissing(c)
+			}
+			return typed == nil && typingErr == nil && program.Agrees(c, "Type yes to salvage it anyway:\n")
 		},
 	}, slog.New(slog.DiscardHandler))
+	if typed != nil {
+		return salvageMember(c, cfg, append(keys, typed...))
+	}
+	return salvaged, cmp.Or(typingErr, err)
 }
 
 // printSalvaged prints the result. startsMember is set if the command goes on to do that.

@@ -21,21 +21,23 @@ const pastePauseMs = 300
 func Ask(ctx context.Context, prompt string) (string, error) {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, unix.SIGTERM, unix.SIGHUP) // the echo must come back
 	defer stop()
-	before, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTerminal)
+
+	fd := int(os.Stdin.Fd())
+	before, err := unix.IoctlGetTermios(fd, platform.GetTerminal)
 	if err != nil {
 		return "", err
 	}
 	hidden := *before
 	hidden.Lflag &^= unix.ECHO
-	if err := unix.IoctlSetTermios(unix.Stdin, platform.SetTerminal, &hidden); err != nil {
+	if err := unix.IoctlSetTermios(fd, platform.SetTerminal, &hidden); err != nil {
 		return "", err
 	}
 	// The flush drops an unfinished line.
-	defer func() { _ = unix.IoctlSetTermios(unix.Stdin, platform.FlushAndSetTerminal, before) }()
+	defer func() { _ = unix.IoctlSetTermios(fd, platform.FlushAndSetTerminal, before) }()
 	fmt.Fprintln(os.Stderr, prompt)
 	text, line := "", make([]byte, 4096)
 	for isDone := false; !isDone && ctx.Err() == nil; {
-		ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(unix.Stdin), Events: unix.POLLIN}}, pastePauseMs)
+		ready, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, pastePauseMs)
 		isDone = ready == 0 && text != ""
 		if ready > 0 {
 			n, err := os.Stdin.Read(line)

@@ -64,3 +64,22 @@ func ReadInput(ctx context.Context, prompt string) (string, error) {
 	data, err := io.ReadAll(io.LimitReader(os.Stdin, maxKeyInput))
 	return strings.TrimSpace(string(textfile.Decode(data))), err
 }
+
+// AskForMissing asks for the keys that a command needs, but was not given. It returns nil without a terminal, with
+// --yes, and if the user has no key.
+func AskForMissing(c *cli.Context) (encryption.RecoveryKeys, error) {
+	if !printer.IsTerminal(os.Stdin) || c.Bool("yes") {
+		return nil, nil
+	}
+
+	text, err := Ask(c.Context, "The data is in an encrypted copy. Paste its recovery key; it is not shown. "+
+		"Press Enter alone if you have none.")
+	if text == "" || err != nil {
+		return nil, err
+	}
+	keys, err := encryption.ParseRecoveryKeys(text)
+	if err != nil {
+		return nil, fmt.Errorf("the typed recovery key: %w", err)
+	}
+	return keys, nil
+}

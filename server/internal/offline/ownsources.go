@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
+	"limpet/internal/finding"
 	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -129,7 +130,7 @@ func (o *OwnCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Sourc
 // skip reports a copy that cannot be used.
 func (o *OwnCopies) skip(where string, why error) {
 	if errors.Is(why, encryption.ErrNoKey) {
-		why = errors.New("it is encrypted, and its recovery key is missing (--recovery-key-file)")
+		why = errors.New(finding.KeyIsMissing)
 	}
 	isBad := errors.Is(why, backup.ErrDamaged) || errors.Is(why, archive.ErrNotInBackup) || damage.IsReadError(why)
 	o.hasUnread = o.hasUnread || !isBad

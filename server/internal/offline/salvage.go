@@ -20,6 +20,7 @@ import (
 	"limpet/internal/encryption"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/plural"
 	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
@@ -182,11 +183,12 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		return err
 	}
 	s.out.Report, s.out.Notes = built.Report, built.Notes
-	if rev := built.Store.Rev(); s.backedUp > rev {
+	rev := built.Store.Rev()
+	if s.backedUp > rev {
 		s.addLossf("the revisions %d to %d are only in the backup, which could not be used: any key may lack these "+
 			"changes, and %s", rev+1, s.backedUp, salvage.DeletedKeysText)
 	}
-	err = s.checkLossIsNeeded(copies)
+	err = s.checkLossIsNeeded(copies, built.Store.Stats().Keys)
 	if err == nil {
 		err = s.foundCluster(ctx, built.Store, id, raftLog, copies.Spool)
 	}
@@ -202,6 +204,16 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		s.addLossf("the user root was lost and recreated; its password is in %s: change it, and remove the file",
 			s.dir.File(datadir.RootPasswordFile))
 	}
+
+	// The new cluster must not claim to replace a backup that may have more. A restore then makes the operator choose.
+	hasBackup := copies.Backup != "" || s.dir.Identity().Backup.Line != ""
+	mayHaveMore := s.backedUp > rev || copies.hasUnread
+	if hasBackup && mayHaveMore && !s.out.IsEmpty() {
+		s.out.Notes = append(s.out.Notes, "the backup may have the lost data. To go back to it, run: "+
+			"sudo limpet restore --cluster "+id.Backup.From)
+		id.Backup.From = ""
+	}
+
 	old := s.checked.identity
 	id.Site = newSite(old.Site.Successor(site.ID(old.Cluster())), 0, s.out.Revision)
 	texts[datadir.LossesFile] = s.lossesText()
@@ -213,12 +225,14 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 
 // checkLossIsNeeded returns an error if a skipped copy may have what is lost, unless the operator accepts the loss.
 // After the salvage, the copy is of another cluster.
-func (s *salvageRun) checkLossIsNeeded(copies *OwnCopies) error {
+func (s *salvageRun) checkLossIsNeeded(copies *OwnCopies, keptKeys int) error {
 	if s.out.IsEmpty() || !copies.hasUnread {
 		return nil
 	}
 	why := "data would be lost, and " + strings.Join(s.out.Warnings, "; ")
-	if s.confirm(why) {
+	amount := fmt.Sprintf("The salvage would keep %s. It can name %d lost or stale ones. Further losses:",
+		plural.Count(keptKeys, "key"), len(s.out.DoubtfulKeys)+len(s.out.LostKeys))
+	if s.confirm(why + "\n" + strings.Join(append([]string{amount}, s.out.Losses...), "\n  ")) {
 		return nil
 	}
 	return errors.New(why)
