@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"limpet/cli/printer"
+	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
 
@@ -24,7 +25,7 @@ func K3sStartTime(dataDir string) time.Duration {
 }
 
 // WithoutK3s calls replaceData. If k3s runs, it is stopped meanwhile, since its controllers remember the old data. It
-// is started again also after a failure.
+// is started again also after a failure, unless the member stays stopped on purpose.
 func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() error) (err error) {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w. Nothing was changed", context.Cause(ctx))
@@ -32,6 +33,11 @@ func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() e
 	ctx = context.WithoutCancel(ctx)
 	if IsRunning(ctx, "k3s") {
 		defer func() {
+			if n.staysStopped {
+				_, _ = fmt.Fprintln(w, "Afterwards, start k3s:\n    sudo", shell.Line(command("k3s", "start")...))
+				return
+			}
+
 			ctx, cancel := context.WithTimeout(ctx, K3sStartTime(n.Config.DataDir))
 			defer cancel()
 			_, _ = fmt.Fprintln(w, "starting k3s")

@@ -27,6 +27,8 @@ import (
 type Node struct {
 	Config  server.Config
 	Service *Service // nil: the member is started by hand
+
+	staysStopped bool // set by StartUnlessOpened
 }
 
 // InstalledFile returns the configuration file of the installed member. It may not exist.

@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"io"
 	"slices"
+
+	"limpet/internal/member/settings"
+	"limpet/internal/shell"
 )
 
 // StopForRepair stops the member. If its data is not replaced after all, the caller must call resume, which starts the
@@ -41,11 +44,39 @@ func (n *Node) MembersWithLeader(ctx context.Context) int {
 	return len(r.Members)
 }
 
-// StartRepaired starts the member on its new data, and restarts k3s around that. A signal does not interrupt it.
-func (n *Node) StartRepaired(ctx context.Context, w io.Writer) error {
+// StartRepaired calls StartUnlessOpened, and restarts k3s around that. A signal does not interrupt it.
+func (n *Node) StartRepaired(ctx context.Context, w io.Writer, hasLostLogin bool) error {
 	ctx = context.WithoutCancel(ctx)
-	return n.WithoutK3s(ctx, w, func() error {
+	return n.WithoutK3s(ctx, w, func() error { return n.StartUnlessOpened(ctx, w, hasLostLogin) })
+}
+
+const staysStoppedText = `limpet stays stopped until the next boot: authentication is off in the new data, so every
+client could read and change all keys. To turn it on while the client port is closed, run:
+    %s
+    sudo limpet etcdctl user add root
+    sudo limpet etcdctl auth enable
+    %s
+Then add the other users; see limpet help security/users. To start without authentication instead, run:
+    sudo %s
+`
+
+// StartUnlessOpened starts the member on its new data. hasLostLogin means that authentication is off in that data, and
+// may have been on before. The member then stays stopped. That is not an error, since the data was replaced as asked.
+func (n *Node) StartUnlessOpened(ctx context.Context, w io.Writer, hasLostLogin bool) error {
+	if !hasLostLogin {
 		_, _ = fmt.Fprintln(w, "starting limpet")
 		return n.Service.Restart(ctx)
-	})
+	}
+
+	n.staysStopped = true
+	closing := shell.New("sudo", "limpet", "config", "set", "--file", n.Service.Config, "--restart")
+	opening := closing
+	for _, f := range settings.FlagsOf(&n.Config) {
+		if f.Is(settings.ListenURLs) && f.Text() != "" {
+			closing = closing.With("--"+f.Name, "unix:///run/"+n.Service.Name+"/"+f.Name)
+			opening = opening.With("--"+f.Name, f.Text())
+		}
+	}
+	_, _ = fmt.Fprintf(w, staysStoppedText, closing, opening, n.Service.Command("start"))
+	return nil
 }

@@ -44,7 +44,10 @@ func salvage(c *cli.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
-	return printSalvaged(c, salvaged, false)
+	if node != nil && hasLostLogin(salvaged) { // the service manager would restart a member that keeps failing
+		_, err = node.StopForRepair(c.Context, c.App.ErrWriter)
+	}
+	return errors.Join(err, printSalvaged(c, salvaged, false))
 }
 
 // salvageNode is the job for the installed member. It asks again only if the salvage seems to be a mistake.
@@ -74,7 +77,12 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	if !salvaged.Changed {
 		return errors.Join(err, resume())
 	}
-	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
+	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter, hasLostLogin(salvaged)))
+}
+
+// hasLostLogin reads the list of losses, since a resumed salvage has nothing else.
+func hasLostLogin(s server.Salvaged) bool {
+	return strings.Contains(strings.Join(s.Losses, "\n"), finding.LoginMayBeLost)
 }
 
 // salvageMember begins again if the user types a recovery key in place of accepting a loss.

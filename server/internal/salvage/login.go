@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
+	"limpet/internal/finding"
 	"limpet/login"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
@@ -61,8 +62,7 @@ func (g *loginGuard) secure(
 	mayHaveBeenOn := g.wasOn || g.lacksRecords && !g.hasSign && len(rules.Users()) > 0
 	if !rules.Enabled() && !mayHaveBeenOn {
 		if !g.hasSign && g.lacksRecords || report.LostEntries != nil && rules.User(auth.Root) != nil {
-			report.addf("authentication is OFF, and it is not known whether it was on: " +
-				"if it was, add the users and run limpet etcdctl auth enable")
+			report.addf(finding.LoginMayBeLost + ": if it was, add the users and run limpet etcdctl auth enable")
 		}
 		return "", nil
 	}
