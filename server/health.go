@@ -54,6 +54,9 @@ func (h *healthReader) health() *cluster.Health {
 			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
 		}
 	}
+	if len(out.OpenURLs) > 0 {
+		out.Findings = append(out.Findings, openFinding(h.cfg, out.OpenURLs))
+	}
 	if s := h.built.Load(); s != nil {
 		s.backup.addHealth(&out)
 	}

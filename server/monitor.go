@@ -153,7 +153,7 @@ func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
 			continue
 		}
 		log := m.log.Warn // also if it is critical: the level error is for failures of this member, where they happen
-		if f.Level == finding.Note {
+		if f.Level == finding.Note && !finding.Prominent.AppliesTo(f.Finding) {
 			log = m.log.Info
 		}
 		log("finding: "+f.Text+suffix, append(attrs, "remedy", strings.TrimSpace(f.Remedy+" "+f.Command))...)

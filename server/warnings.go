@@ -8,6 +8,7 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
+	"limpet/internal/shell"
 	"limpet/login"
 	"limpet/server/clientport"
 )
@@ -68,7 +69,7 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 			log.Raise(finding.PlainClients.For(text),
 				"clients are served without TLS beyond this machine: "+
 					"anyone on the network can read and change everything; "+
-					"give --cert-file and --key-file, or --auto-tls, and an https URL", "url", text)
+					"give an https URL, --auto-tls and --client-cert-auth", "url", text)
 		}
 	}
 }
@@ -131,4 +132,27 @@ func logInitialCluster(c *settings.Start, log *finding.Log) {
 		log.Info("--initial-cluster differs from the member list in the data directory; the stored list applies, "+
 			"and the flag only adds addresses to try", "difference", err)
 	}
+}
+
+// openFinding says that the URLs need no credentials. Only the member knows the command that closes them. The report
+// decides the level, and drops the finding if the URLs are on loopback and all members are alike.
+func openFinding(c *settings.Start, urls []string) finding.Finding {
+	f := finding.OpenMember(urls)
+	if c.ClientTLS.Cert != "" && c.ClientTLS.TrustedCA == "" { // the operator must choose a CA
+		return f
+	}
+
+	command := shell.New("limpet", "config", "set", "--restart", "--client-cert-auth")
+	if c.ClientTLS.Cert == "" {
+		command = command.With("--auto-tls")
+	}
+	for _, flag := range settings.FlagsOf(&c.Config) {
+		isAdvertised := flag.Name == "advertise-client-urls" && !c.IsUnset(flag.Name)
+		hasClientURLs := isAdvertised || flag.Is(settings.ListenURLs)
+		if hasClientURLs && strings.Contains(flag.Text(), "http:") {
+			command = command.With("--"+flag.Name, strings.ReplaceAll(flag.Text(), "http:", "https:"))
+		}
+	}
+	f.Command = command.String()
+	return f
 }

@@ -70,10 +70,10 @@ func (q *request) clusterPage() (*page, error) {
 		v.Tiles = append(v.Tiles, k3sTile(r))
 	}
 	for _, f := range r.Findings {
-		switch f.Level {
-		case finding.OK:
+		switch {
+		case f.Level == finding.OK:
 			v.Fine = append(v.Fine, f)
-		case finding.Note:
+		case f.Level == finding.Note && !finding.Prominent.AppliesTo(f):
 			v.Notes = append(v.Notes, f)
 		default:
 			v.Problems = append(v.Problems, f)

@@ -168,6 +168,12 @@ const WaitsForAdmission = "to be admitted to the cluster"
 // WaitsForForming is the reason of a member that has found all members that it expects.
 const WaitsForForming = "for the cluster to form"
 
+// OpenMember returns the finding that these client URLs of a member need no credentials.
+func OpenMember(urls []string) Finding {
+	return MemberOpen.New("Every user who reaches " + strings.Join(urls, " or ") + " on " + ThisMember +
+		" can read and change all keys.")
+}
+
 // OpenPort returns the finding that a member gives the data of Kubernetes to everyone.
 func OpenPort(member, url string) Finding {
 	return KubernetesOpen.About(member,

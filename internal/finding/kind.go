@@ -18,6 +18,7 @@ const (
 	LoggedByAll                        // each member logs it where it happens
 	NotPosted                          // it is never sent to the webhook
 	BeginsAsNote                       // it is a note until it has lasted, so a note does not end a posted warning
+	Prominent                          // even as a note, it is logged as a warning, and never folded away
 	derivedFromFacts                   // a rule of the report makes the finding, so a Log keeps only a notice
 )
 

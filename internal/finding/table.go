@@ -306,8 +306,10 @@ var (
 				Advise("Renew the certificate, and replace the file. You do not need to restart the member.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
-	MemberOpen = declare("member-open", Security, Warning).
-			Advise("Require client certificates there, too; see limpet help security/tls-for-clients.")
+	MemberOpen = declare("member-open", Security, Note).with(Prominent).
+			Advise("TLS alone keeps nobody out. Give the clients certificates (limpet cert client), " +
+			"and then require them on each such node:").
+		Run("limpet help security/tls-for-clients")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
 			Advise("Finish the change to TLS, as limpet help security/tls-between-members describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).

@@ -84,8 +84,9 @@ func (c installation) warnOfWaiting(r *cluster.Report) {
 // warnOfDifferences tells a new node at once how it differs from its cluster.
 func (c installation) warnOfDifferences(r *cluster.Report) {
 	for _, f := range r.Findings {
-		if finding.MemberOpen.Matches(f) || finding.SettingsDiffer.Matches(f) {
-			c.alert("%s", printer.Printable(f.Text+" "+f.Remedy))
+		isOpen := finding.MemberOpen.Matches(f) && cmp.Or(f.Member, r.Name) == r.Name // the command is for that node
+		if isOpen || finding.SettingsDiffer.Matches(f) {
+			c.alert("%s", printer.Printable(strings.TrimSpace(f.Text+" "+f.Remedy+" "+f.Command)))
 		}
 	}
 }

@@ -104,8 +104,8 @@ func testLossOfMembers(t *testing.T, network *sim.Network) {
 	members := membertest.StartAll(t, membertest.Founders(t, network, 3)...)
 	for _, m := range members {
 		found := await(t, m, healthy, "ok "+survives, "note [no-backup]", "ok [members-alike]", "ok [memory-room]",
-			" 0 %", "[plain-peers]", "[plain-clients]")
-		wantWording(t, found, "survives-loss", "members-alike", "plain-peers", "plain-clients")
+			" 0 %", "[plain-peers]", "[member-open]")
+		wantWording(t, found, "survives-loss", "members-alike", "plain-peers", "member-open")
 	}
 	members[2].Stop()
 	await(t, members[0], attention+"\n\nwarning [member-away]: m3 does not answer.", "limpet member remove ",

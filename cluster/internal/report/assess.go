@@ -45,6 +45,7 @@ func Finish(r *Report, ownHealth func() *Health) *Report {
 	self := slices.IndexFunc(r.Members, func(m MemberReport) bool { return m.ID == r.Member })
 	if self < 0 || r.Members[self].Health == nil { // it has no members yet, or a leader of an earlier release
 		r.assessHealth(r.Name, ownHealth())
+		r.Findings = slices.DeleteFunc(r.Findings, finding.MemberOpen.Matches) // its level depends on the members
 	}
 	r.assess()
 	return r
@@ -182,11 +183,6 @@ func (r *Report) servesK3s() bool {
 func hasK3sFlag(m MemberReport) bool { return m.Health != nil && m.Health.HasK3sFlag }
 
 func (r *Report) assessSecurity() {
-	for _, m := range r.Members {
-		if m.Health != nil && len(m.Health.OpenURLs) > 0 && r.servesK3s() {
-			r.add(finding.OpenPort(m.Name, m.Health.OpenURLs[0]))
-		}
-	}
 	for i, f := range r.Findings {
 		if finding.PlainPeers.Matches(f) && r.servesK3s() { // that port gives the Secrets away, too
 			r.Findings[i].Level = finding.Warning

@@ -15,8 +15,11 @@ import (
 const maxClockOffsetMs = 2000
 
 func (r *Report) assessDifferences() {
-	before := len(r.Findings)
 	boards := r.boards()
+	known := slices.DeleteFunc(slices.Clone(boards), func(m MemberReport) bool { return m.Health == nil })
+	unwarned := r.assessOpenMembers(known)
+
+	before := len(r.Findings)
 	if differences := differenceText(boards, func(m MemberReport) string { return m.Version }); differences != "" {
 		f := finding.VersionsDiffer.New("The members run different versions: " + differences + ".")
 		if slices.ContainsFunc(boards, func(m MemberReport) bool { return m.Format != boards[0].Format }) {
@@ -24,24 +27,26 @@ func (r *Report) assessDifferences() {
 		}
 		r.add(f)
 	}
-	known := slices.DeleteFunc(slices.Clone(boards), func(m MemberReport) bool { return m.Health == nil })
 	if len(known) == 0 {
 		return
 	}
 	r.assessClocks(known)
-	r.assessOpenMembers(known)
 	flags := map[string]string{} // an older release reports fewer
 	for _, m := range known {
 		maps.Copy(flags, m.Health.Settings)
 	}
 	for _, flag := range slices.Sorted(maps.Keys(flags)) {
-		differences := differenceText(known, func(m MemberReport) string { return m.Health.Settings[flag] })
+		compared := known
+		if accessFlags.MatchString(flag) {
+			compared = unwarned
+		}
+		differences := differenceText(compared, func(m MemberReport) string { return m.Health.Settings[flag] })
 		if differences != "" {
 			r.add(finding.SettingsDiffer.New("The members differ in --" + flag + ": " + differences +
 				". The cluster's behaviour then depends on which member is the leader, or serves a request."))
 		}
 	}
-	if len(r.Findings) == before && len(known) == len(boards) && len(boards) > 1 {
+	if len(r.Findings) == before && len(unwarned) == len(boards) && len(boards) > 1 {
 		r.add(finding.MembersAlike.New("All nodes have the same time, limpet version and limpet settings."))
 	}
 	expected := 0
@@ -52,36 +57,6 @@ func (r *Report) assessDifferences() {
 	if expected > 1 && voters > expected {
 		r.add(finding.MoreVoters.New(fmt.Sprintf("%d nodes vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
-}
-
-// assessOpenMembers names the members through which a client gets around the certificates that another one requires.
-func (r *Report) assessOpenMembers(boards []MemberReport) {
-	closed := slices.IndexFunc(boards, requiresCertificates)
-	if closed < 0 || r.servesK3s() { // see assessSecurity
-		return
-	}
-
-	for _, m := range boards {
-		if len(m.Health.OpenURLs) > 0 {
-			text := fmt.Sprintf("Every user who reaches %s on %s can read and change all keys, although %s requires "+
-				"client certificates.", m.Health.OpenURLs[0], m.label(), boards[closed].label())
-			r.add(finding.MemberOpen.About(m.label(), text))
-		}
-	}
-}
-
-// requiresCertificates reports whether the member serves no client without a certificate.
-func requiresCertificates(m MemberReport) bool {
-	if len(m.Health.OpenURLs) > 0 {
-		return false
-	}
-	if value, isReported := m.Health.Settings["client-cert-auth"]; isReported {
-		return value == "true"
-	}
-
-	// Releases up to v0.7.0 do not report that setting, and those before v0.5.0 do not report their open URLs.
-	hasTLS := slices.ContainsFunc(m.ClientURLs, func(url string) bool { return strings.HasPrefix(url, "https:") })
-	return hasTLS && strings.TrimPrefix(m.Version, "v") >= "0.5"
 }
 
 // differenceText returns the values with their members, such as "v1 on a and b, v2 on c"; empty if all values are the
