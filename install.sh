@@ -43,8 +43,8 @@ not become ready with new settings, they are rolled back. A new --data-dir moves
   --verbose                     print all details on a terminal, as in a pipe
   --force                       accept another token, a --data-dir without this member's data, or
                                 --restore-from while the cluster runs on other machines
-  --user-id ID                  the ID for the service's new user; nodes that share a backup
-                                directory need the same one
+  --user-id ID                  the ID for the service's new user (default: 800); nodes that share
+                                a backup directory need the same one
   --allow-write DIR             let the service write to the cluster's backup directory, if that
                                 is outside /mnt and /media
 
@@ -484,12 +484,13 @@ make_user() {
 	uid=$(backup_owner "$1")
 	detail "creating the user $SERVICE_USER${uid:+ with the ID $uid, which owns $1}"
 	# Boards with the same ID can share the folder of a backup.
-	wanted=${USER_ID:-${WITH_K3S:+800}}
-	if ! cut -d : -f 3 /etc/passwd | grep -q -x "$wanted"; then
-		uid=${uid:-$wanted}
-	elif [ -n "$USER_ID" ]; then
-		warn "another user has the ID $USER_ID, so this node may be unable to write the backup: see limpet doctor"
-	fi
+	for wanted in $USER_ID 800; do
+		if ! cut -d : -f 3 /etc/passwd | grep -q -x "$wanted"; then
+			uid=${uid:-$wanted}
+		elif [ "$wanted" = "$USER_ID" ]; then
+			warn "another user has the ID $USER_ID, so this node may be unable to write the backup: see limpet doctor"
+		fi
+	done
 	if command -v useradd >/dev/null 2>&1; then
 		# shellcheck disable=SC2086 # one word, or two
 		as_root useradd --system $group ${uid:+-u "$uid"} --comment 'limpet service' --no-create-home --home-dir "$DATA" --shell /usr/sbin/nologin "$SERVICE_USER"

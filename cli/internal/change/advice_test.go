@@ -70,15 +70,23 @@ func TestNextBoardFlags(t *testing.T) {
 		"quota-backend-bytes: 4GB; snapshot-count: 5":    "--join HOST --quota-backend-bytes 4GB",
 		"ui: false; experimental-max-learners: 2":        "--join HOST --max-learners 2 --ui=false",
 		"auto-compaction-retention: 1h; enable-v2: true": "--join HOST --auto-compaction-retention 1h",
-		"backup: /mnt/my nas; backup-interval: 5s":       "--join HOST --user-id 998",
-		"backup: /srv/nas; backup-retention: 30":         "--join HOST --allow-write /srv/nas --user-id 998",
+		"backup: /mnt/my nas; backup-interval: 5s":       "--join HOST",
+		"backup: /srv/nas; backup-retention: 30":         "--join HOST --allow-write /srv/nas",
 		"backup: s3://bucket/a; backup-interval: 10s":    "--join HOST",
 	} {
 		c, _ := installed(t, strings.Split(lines, "; ")...)
-		c.Owner = &safefile.Owner{UID: 998}
+		c.Owner = &safefile.Owner{UID: defaultUserID}
 		if got, _ := c.nextBoardFlags(); withoutHost(strings.Join(got, " ")) != want {
 			t.Errorf("%s: got %q, want %q", lines, got, want)
 		}
+	}
+}
+
+func TestNextNodeGetsAnOlderUserID(t *testing.T) {
+	c, _ := installed(t, "name: a")
+	c.Owner = &safefile.Owner{UID: 998}
+	if got, _ := c.nextBoardFlags(); withoutHost(strings.Join(got, " ")) != "--join HOST --user-id 998" {
+		t.Errorf("got %q, want the ID although there is no backup yet", got)
 	}
 }
 

@@ -113,6 +113,24 @@ const giveFolder = `names=$(ls "$1") &&
 	! printf %s "$names" | grep -qvx -e lost+found -e 'cluster-.*' -e '.*-[0-9a-f]\{16\}-[0-9].*' &&
 	chown "$3:$2" "$1" && { [ -n "$3" ] || chmod g+rwx "$1"; }`
 
+// otherUserError says how the service's user gets the ID with which the other nodes write to dir. If this machine has
+// given that ID away, all nodes must change to another one.
+func (c *Change) otherUserError(dir string, id int) error {
+	where := "here"
+	if other, err := user.LookupId(strconv.Itoa(id)); err == nil {
+		id = cmp.Or(c.Owner, new(safefile.Owner)).UID
+		where = fmt.Sprintf("on each other node, since their ID belongs to %s here", other.Username)
+	}
+
+	name := c.serviceName()
+	dirs := []string{c.beside("."), c.next.DataDir, c.defaultDataDir() + ".site", c.next.WALDir, c.next.Snapshots.Dir}
+	dirs = slices.DeleteFunc(append(dirs, dir), func(path string) bool { return path == "" })
+	script := fmt.Sprintf("%s; usermod -u %d limpet && find %s -nouser -exec chown -h limpet {} +; %s",
+		shell.Line(command(name, "stop")...), id, shell.Line(dirs...), shell.Line(command(name, "start")...))
+	return fmt.Errorf("the user limpet has the same ID on all nodes that write to %s. Run this %s:\n    %s\n"+
+		"For NFS with root_squash, see limpet help places/nfs", dir, where, shell.Line("sudo", "sh", "-c", script))
+}
+
 // makeBackupFolder lets the service write to dir. Its error continues the words "there is no backup until".
 // On NFS with root_squash, root may change nothing. But the owner of a folder can give it to one of its groups.
 func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
@@ -140,9 +158,7 @@ func (c *Change) makeBackupFolder(ctx context.Context, dir string) error {
 	}
 	used, _ := filepath.Glob(filepath.Join(dir, "cluster-*"))
 	if owner, _ := safefile.OwnerOf(dir); len(used) > 0 && owner != nil && owner.UID != service.UID && !canWrite() {
-		return fmt.Errorf("the service's user has the ID %d, which other nodes use to write to %s. Stop limpet, "+
-			"change the ID with usermod -u, and chown that user's files in /etc/limpet and /var/lib/limpet*",
-			owner.UID, dir)
+		return c.otherUserError(dir, owner.UID)
 	}
 	if !canWrite() {
 		return fmt.Errorf("%s exists, and the service's user may write to it. Nodes that share the directory need "+

@@ -20,8 +20,8 @@ import (
 	"limpet/server/clientport"
 )
 
-// k3sUserID is the ID that install.sh --k3s gives to the service's user.
-const k3sUserID = 800
+// defaultUserID is the ID that install.sh gives to the service's user.
+const defaultUserID = 800
 
 // JoinCommand returns the command that installs a further member of the running cluster with the report r. With
 // forK3s, it has --k3s even if this member lacks that setting.
@@ -78,10 +78,8 @@ func (c *Change) nextBoardFlags() (flags []string, boards int) {
 	if place := c.old.Backup.Place; filepath.IsAbs(place) && writableForBackup(place) == place {
 		flags = append(flags, "--allow-write", place)
 	}
-	if filepath.IsAbs(c.old.Backup.Place) && c.Owner != nil && c.Owner.UID != 0 {
-		if isDefault := hasK3s && c.Owner.UID == k3sUserID; !isDefault { // all boards write to that directory
-			flags = append(flags, "--user-id", strconv.Itoa(c.Owner.UID))
-		}
+	if c.Owner != nil && c.Owner.UID != 0 && c.Owner.UID != defaultUserID { // a backup directory may come later
+		flags = append(flags, "--user-id", strconv.Itoa(c.Owner.UID))
 	}
 	if hasK3s {
 		flags = append(flags, "--k3s")

@@ -56,7 +56,8 @@ func setPaths(s *systemd.Service, c *cli.Context, cfg server.Config) {
 	if place := cfg.Backup.Place; place != "" && !backup.IsBucket(place) {
 		writes = append(writes, writableForBackup(place))
 	}
-	if cfg.K3s || searches(cfg) || cfg.BootstrapExpect > 1 { // another member may enable the backup
+	// Another member may enable the backup.
+	if cfg.TokenFile != "" || cfg.K3s || searches(cfg) || cfg.BootstrapExpect > 1 {
 		writes = append(writes, "/mnt", "/media")
 	}
 	s.SendsFiles = len(cfg.Backup.Include) > 0 || cfg.K3s

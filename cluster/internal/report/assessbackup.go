@@ -68,7 +68,7 @@ func (r *Report) assessShippers(cluster *BackupReport) {
 		case b.FromCluster && b.Error+b.Warning != "" && cluster.Shipping && cluster != b:
 			text := m.Name + " could not write the backup: " + cmp.Or(b.Error, b.Warning)
 			kind := finding.BackupError.Advise("If that machine reaches the destination, give its service access:")
-			if strings.HasPrefix(b.Place, "/") {
+			if strings.HasPrefix(b.Place, "/") && !strings.Contains(text, "permission denied") {
 				kind = kind.Advise(finding.SameBackupDisk + " " + kind.Remedy)
 			}
 			r.add(kind.Run(finding.EnableBackup(b.FullPlace)).About(m.Name, r.sentence(text)))
