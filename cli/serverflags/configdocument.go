@@ -17,6 +17,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/internal/localnet"
 	"limpet/internal/member/settings"
 	"limpet/safefile"
 	"limpet/server"
@@ -98,6 +99,11 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 			// Absolute, since a member may start in any folder.
 			if value, err = filepath.Abs(value); err != nil {
 				return "", err
+			}
+		}
+		if settings.ListenURLs.AppliesTo(name) {
+			if value, err = withOwnAddresses(value, localnet.New(nil, localnet.Limit{})); err != nil {
+				return "", fmt.Errorf("--%s: %w", name, err)
 			}
 		}
 		d.Set(name, valueNode(c.Value(name), value))

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"net"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -17,7 +16,6 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/shell"
 	"limpet/server"
-	"limpet/server/clientport"
 )
 
 // defaultUserID is the ID that install.sh gives to the service's user.
@@ -39,13 +37,6 @@ func (c *Change) JoinSteps() (steps []string) {
 	values := map[string]string{}
 	for _, f := range settings.Carried(c.old) {
 		values[f.Name] = f.Text()
-		if !f.Is(settings.ListenURLs) {
-			continue
-		}
-		if _, hosts := withoutOwnHosts(f.Text()); len(hosts) > 0 {
-			steps = append(steps, "In --"+f.Name+", the command below has 127.0.0.1 in place of "+
-				strings.Join(hosts, " and ")+". Put in the new node's address.")
-		}
 	}
 
 	if files := slices.Sorted(maps.Keys(serverflags.KeyFiles(values))); len(files) > 0 {
@@ -101,7 +92,7 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 	for _, f := range settings.Carried(c.old) {
 		value := cmp.Or(stored[f.Name], f.Text()) // the file may have an older name of the flag
 		if f.Is(settings.ListenURLs) {
-			value, _ = withoutOwnHosts(value)
+			value = serverflags.ForNextNode(value)
 		}
 
 		isOn, isSwitch := f.Value.(*bool)
@@ -117,27 +108,6 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 		}
 	}
 	return flags
-}
-
-// withoutOwnHosts replaces the addresses of this node in a list of URLs, and returns them as hosts. Loopback takes
-// their place, since it opens no port to another network.
-func withoutOwnHosts(list string) (_ string, hosts []string) {
-	var urls []string
-	for text := range strings.SplitSeq(list, ",") {
-		u, err := url.Parse(text)
-		if err == nil && !clientport.IsSocket(u) {
-			ip := net.ParseIP(u.Hostname())
-			if ip.IsGlobalUnicast() || ip.IsLinkLocalUnicast() {
-				hosts = append(hosts, u.Hostname())
-				text = u.Scheme + "://127.0.0.1:" + u.Port()
-			}
-		}
-		text = strings.Replace(text, "//localhost:", "//127.0.0.1:", 1) // the port can be opened only once
-		if !slices.Contains(urls, text) {
-			urls = append(urls, text)
-		}
-	}
-	return strings.Join(urls, ","), hosts
 }
 
 // OwnHost returns the address at which other boards reach this one.

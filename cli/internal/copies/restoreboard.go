@@ -83,7 +83,7 @@ func (b *board) makeMember(
 		return makeMember(c, cfg, r, "warn")
 	}
 	r.Site = b.origin
-	if err := checkSite(c, b.Config, &r, installer{}); err != nil {
+	if err := checkSite(c, b.Config, &r); err != nil {
 		return made, err
 	}
 	if _, err := os.Stat(b.Config.DataDir); err != nil {

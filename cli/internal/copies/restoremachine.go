@@ -138,7 +138,7 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 	}
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
-	err := checkSite(c, cfg, restoring, r.installer)
+	err := checkSite(c, cfg, restoring)
 	isForService := r.installer.starts || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +

@@ -2,19 +2,16 @@ package copies
 
 import (
 	"fmt"
-	"net"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/internal/shell"
 	"limpet/internal/site"
 	"limpet/server"
 )
 
 // checkSite refuses a restore on a machine whose site still has a cluster, unless --force is given. It then adds to
 // r.Site that the restored member does not yield to that cluster. A rehearsal needs no check.
-func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring, by installer) error {
+func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	origin := &r.Site
 	if origin.IsTrial {
 		return nil
@@ -50,7 +47,7 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring, by instal
 	switch {
 	case len(running) > 0 && running[0].HasLeader:
 		return fmt.Errorf("no restore is needed: the cluster runs on %s, and a restore would split it. %s. %s",
-			running[0].Names(), joinAdvice(&running[0], cfg.ClusterName, isNewCard, by), force)
+			running[0].Names(), joinAdvice(isNewCard), force)
 	case len(running) > 0:
 		return fmt.Errorf("the cluster has no leader, but its data is still on %s, and may be newer than the backup: "+
 			"see limpet help failed-node. %s", running[0].Names(), force)
@@ -63,23 +60,10 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring, by instal
 }
 
 // joinAdvice says how this machine gets the data of a cluster that runs.
-func joinAdvice(c *site.Cluster, clusterName string, isNewCard bool, by installer) string {
+func joinAdvice(isNewCard bool) string {
 	if !isNewCard {
 		return "If only this member is broken, stop it, and run: limpet member rejoin"
 	}
-	host, _, _ := net.SplitHostPort(c.Members.Addresses()[0])
-	command := "limpet server"
-	if by.starts {
-		command = "sh install.sh"
-	}
-	flags := " --join " + shell.Word(host)
-	if clusterName != "" {
-		flags += " --cluster-name " + shell.Word(clusterName)
-	}
-	return strings.Join([]string{
-		"To join the cluster, get TOKEN from limpet token show on one of its nodes, and run: " +
-			"LIMPET_TOKEN=TOKEN " + command + flags,
-		"If its members use TLS or other settings, run the command that limpet member add-node prints there instead",
-		"To rehearse a restore, add --backup=",
-	}, ". ")
+	return "To join the cluster, run sudo limpet member add-node on one of its nodes, and the printed command here. " +
+		"To rehearse a restore, add --backup="
 }

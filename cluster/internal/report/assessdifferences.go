@@ -46,6 +46,10 @@ func (r *Report) assessDifferences() {
 				". The cluster's behaviour then depends on which member is the leader, or serves a request."))
 		}
 	}
+	if differences := differenceText(unwarned, reachText); differences != "" && !r.servesK3s() {
+		kind := finding.SettingsDiffer.At(finding.Note).Advise("Give each node its address in --listen-client-urls.")
+		r.add(kind.New("Remote clients cannot fail over to all members, which advertise " + differences + "."))
+	}
 	if len(r.Findings) == before && len(unwarned) == len(boards) && len(boards) > 1 {
 		r.add(finding.MembersAlike.New("All nodes have the same time, limpet version and limpet settings."))
 	}
@@ -57,6 +61,13 @@ func (r *Report) assessDifferences() {
 	if expected > 1 && voters > expected {
 		r.add(finding.MoreVoters.New(fmt.Sprintf("%d nodes vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
+}
+
+func reachText(m MemberReport) string {
+	if slices.ContainsFunc(m.ClientURLs, isBeyondLoopback) {
+		return "a network address"
+	}
+	return "only local addresses"
 }
 
 // differenceText returns the values with their members, such as "v1 on a and b, v2 on c"; empty if all values are the

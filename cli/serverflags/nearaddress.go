@@ -1,0 +1,53 @@
+package serverflags
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"limpet/internal/localnet"
+)
+
+// near marks the address of another node in a listen URL, as in https://near-10.0.0.1:2379. It stands for the address
+// that this node has in the same network. So a port that is only in a VPN on one node is not public on the next.
+const near = "://near-"
+
+// ForNextNode marks the addresses in a list of listen URLs that only this node has.
+func ForNextNode(list string) string {
+	urls := strings.Split(list, ",")
+	for i, text := range urls {
+		scheme, host, _ := strings.Cut(text, "://")
+		address, _ := netip.ParseAddrPort(host) // a name or a path stays
+		if address.Addr().IsGlobalUnicast() || address.Addr().IsLinkLocalUnicast() {
+			urls[i] = scheme + near + host
+		}
+	}
+	return strings.Join(urls, ",")
+}
+
+// withOwnAddresses replaces the marked addresses in a list of listen URLs.
+func withOwnAddresses(list string, network *localnet.Network) (string, error) {
+	urls := strings.Split(list, ",")
+	for i, text := range urls {
+		scheme, host, isMarked := strings.Cut(text, near)
+		if !isMarked {
+			continue
+		}
+
+		other, err := netip.ParseAddrPort(host)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", text, err)
+		}
+		own, _ := network.Addresses() // without a list, none is found
+		found := slices.IndexFunc(own, func(a localnet.Address) bool {
+			isVPN := a.Bits == other.Addr().BitLen() && a.Interface == network.InterfaceTo(other.Addr()) // no subnet
+			return isVPN || netip.PrefixFrom(a.IP, a.Bits).Contains(other.Addr())
+		})
+		if found < 0 {
+			return "", fmt.Errorf("this node has no address in the network of %s: put its own address there", text)
+		}
+		urls[i] = scheme + "://" + netip.AddrPortFrom(own[found].IP, other.Port()).String()
+	}
+	return strings.Join(slices.Compact(urls), ","), nil
+}
