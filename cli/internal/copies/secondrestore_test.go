@@ -247,3 +247,12 @@ func TestRestoreWithoutTheConfigurationFile(t *testing.T) {
 		mustRun(t, "import", "kine", kineFile(t), "--data-dir", newDataDir(t))
 	}
 }
+
+func TestRestoreFromABackupMissesNoTrace(t *testing.T) {
+	c := newCard(t)
+	c.configure("berlin")
+	c.backUp("a", "1")
+	if out := c.mustRun("restore --data-dir " + newDataDir(t)); strings.Contains(out, "no trace") {
+		t.Errorf("an earlier restore would be in the backup, but got %s", out)
+	}
+}

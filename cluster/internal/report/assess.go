@@ -66,6 +66,7 @@ func (r *Report) assess() {
 	if len(r.Members) == 0 {
 		r.assessDamage(r.Name, r.Damage)
 	}
+	r.assessMounts()
 	r.assessLinks()
 	r.assessElections()
 	r.assessKeyMemory()

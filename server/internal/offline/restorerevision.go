@@ -155,6 +155,10 @@ func (c *revisionChooser) auto() error {
 		c.notef("revisions continue above %d, the highest that was found (%s)", highest.Revision, highest.Where)
 		return nil
 	}
+	wouldHaveTrace := c.search.From != "" && len(c.search.Errors) == 0 // a restored cluster uploads beside its source
+	if startrev.UsesClock(c.now) && wouldHaveTrace {
+		return nil
+	}
 	if startrev.UsesClock(c.now) {
 		c.notef("found no trace of an earlier restore. If there was one, this machine's clock must be correct, " +
 			"or revisions may be reused")
