@@ -45,7 +45,7 @@ func TestOwnerErrs(t *testing.T) {
 	// One card dies, and the owner restores it.
 	card.Must("systemctl stop limpet && limpet-uninstall.sh --force --delete-snapshots; rm -rf /etc/rancher")
 	said := card.Install(from, restore, withKey).MustFail("no restore is needed")
-	join := printedCommand(t, said, `--join [0-9.]+[0-9]`)
+	join := printedCommand(t, first.Must(printedCommand(t, said, "limpet member add-node")), `--join .*`)
 	card.Install(from, join, tokenOption).MustSucceed()
 	card.waitValue("a", "1")
 

@@ -1,0 +1,136 @@
+//go:build linux
+
+package install
+
+import (
+	"strings"
+	"testing"
+
+	"limpet/e2e/proc"
+)
+
+// The tests in this file run without k3s, and give the obvious answer: they type only what limpet has printed.
+
+// newPlainBoards returns machines with a user, limpet beside install.sh, and a shared /mnt/nas.
+func newPlainBoards(t *testing.T, count int) []*Machine {
+	t.Helper()
+	_, all := newMachines(t, count, "--bind="+openTempDir(t)+":/mnt/nas",
+		bindReadOnly(t, proc.Binary(t, proc.Limpet), "/root/here/limpet"),
+		bindReadOnly(t, repository+"/install.sh", "/root/here/install.sh"))
+	for _, m := range all {
+		m.prepareForK3s()
+	}
+	return all
+}
+
+// ruinMember destroys the database and the log of a sole member, and returns the salvage command that doctor leads to.
+func (m *Machine) ruinMember() (salvage string) {
+	m.t.Helper()
+	m.Must(`systemctl stop limpet && cd /var/lib/limpet && rm -f snapshots/* &&
+		for f in limpet.db raft/*.wal; do dd if=/dev/urandom of=$f bs=4k count=64 conv=notrunc status=none; done &&
+		systemctl start --no-block limpet`)
+
+	screen, _ := m.tryTyping("sudo " + m.waitFinding("data-damaged").Command)
+	_, flags, _ := strings.Cut(screen, "sudo limpet check --salvage")
+	flags, _, isPrinted := strings.Cut(flags, "\n")
+	if !isPrinted {
+		m.t.Fatal("no salvage command was printed")
+	}
+	return "sudo limpet check --salvage" + flags
+}
+
+func TestSalvageAsksForTheKey(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.typeLine("sh install.sh")
+	key := recoveryKeyPattern.FindString(m.typeLine("sudo limpet backup enable " + backupFolder))
+	m.Must("limpet put late written")
+	m.waitOutput("LIMPET_RECOVERY_KEY="+key+" limpet get --place "+backupFolder+" late", "written")
+
+	said := m.answerOnTerminal(m.ruinMember(), "Type yes", "yes\n", "Paste", key+"\n").MustSucceed()
+	t.Log(said)
+	checkSays(t, said, "would keep 0 keys", "salvaged 1 key")
+	m.waitValue("late", "written")
+}
+
+func TestSalvageOpensNoPort(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	m, client := all[0], all[1]
+	put := `curl -sS -d '{"key":"YQ=="}' http://` + m.Addr(2379) + "/v3/kv/put 2>&1 || true"
+	m.typeLine("sh install.sh --listen-client-urls http://0.0.0.0:2379")
+	m.Must("limpet etcdctl user add root:secret && limpet etcdctl auth enable")
+
+	screen := m.typeLine(m.ruinMember())
+	checkSays(t, client.Must(put), "Failed to connect")
+
+	m.typeLine(printedLine(t, screen, "unix://"))
+	checkSays(t, client.Must(put), "Failed to connect")
+	m.answerOnTerminal(printedLine(t, screen, "user add"), "Password", "new\n", "again", "new\n").MustSucceed()
+	m.typeLine(printedLine(t, screen, "sudo limpet etcdctl auth enable"))
+	m.typeLine(printedLine(t, screen, "0.0.0.0"))
+	checkSays(t, client.Must(put), "user name is empty")
+}
+
+func TestNodesShareABackup(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	all[1].Must("useradd --system another-service")
+	all[1].typeLine(printedLine(t, all[0].typeLine("sh install.sh"), joinText))
+
+	all[1].typeLine("sudo limpet backup enable " + backupFolder)
+	for _, m := range all {
+		checkSays(t, m.Must("id -u limpet"), "800")
+		m.waitFinding("backup-current")
+	}
+}
+
+// TestUserIDIsTaken has a first node with an ID of an earlier release, which the second node has given away.
+func TestUserIDIsTaken(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	first, second := all[0], all[1]
+	second.Must("useradd --system --uid 950 another-service")
+	second.typeLine(printedLine(t, first.typeLine("sh install.sh --user-id 950"), joinText))
+	first.typeLine("sh install.sh")
+	checkSays(t, first.Must("id -u limpet"), "950")
+	first.typeLine("sudo limpet backup enable " + backupFolder)
+
+	enable := first.waitWarning("backup-error").Command
+	if said := first.Run("limpet doctor").Stdout; strings.Contains(said, "USB") {
+		t.Errorf("doctor blames the disk:\n%s", said)
+	}
+	screen := second.typeRefused("sudo " + enable)
+	checkSays(t, screen, "on each other node")
+	first.typeLine(printedLine(t, screen, "usermod"))
+	second.typeLine("sudo " + enable)
+	first.waitFinding("backup-current")
+}
+
+func TestNextNodeListensOnItsOwnAddress(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 3)
+	first := all[0]
+	screen := first.typeLine("sh install.sh --listen-client-urls http://" + first.Addr(2379))
+	all[1].typeLine(printedLine(t, screen, joinText))
+	all[2].typeLine(printedLine(t, first.typeLine("sudo limpet member add-node"), joinText))
+	first.waitFinding("survives-loss")
+	first.waitFinding("members-alike")
+
+	first.Must("systemctl stop limpet")
+	for _, m := range all[1:] {
+		first.waitOutput("limpet etcdctl --endpoints http://"+m.Addr(2379)+" put a 1", "OK")
+	}
+}
+
+func TestDoctorClosesAnOpenPort(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.typeLine("sh install.sh --listen-client-urls https://0.0.0.0:2379 --auto-tls")
+	m.waitOutput("journalctl -u limpet", "can read and change all keys")
+
+	m.typeLine("sudo limpet config set --restart --listen-client-urls http://0.0.0.0:2379 --unset auto-tls")
+	m.typeRemedy(m.waitFinding("member-open"))
+	m.checkNeedsCertificate()
+	m.waitDiagnosis("the end of member-open", func(d diagnosis) bool { return !d.has("member-open") })
+}
