@@ -182,11 +182,12 @@ e2e-browser: # the console in Chromium, on three members under Kubernetes: RUN=k
 	cd e2e/kube && $(GO) test -count=1 -timeout 40m -v -run 'TestConsole/$(RUN)' .
 
 screenshots: VERSION = $(RELEASE)
-screenshots: # the pictures in docs/images, by the same tests, after MINUTES (5) of load
+screenshots: RUN = Console/(cluster|kubernetes|failures)
+screenshots: # the pictures in docs/images, after MINUTES (10) of load; RUN=IdleConsole for only that of the README
 	@command -v pngquant >/dev/null && test -d /usr/share/fonts/truetype/roboto || { echo 'please install: pngquant fonts-roboto-unhinted'; exit 1; }
 	$(MAKE) build VERSION=$(VERSION) BINARY="$(CACHE)/screenshots/limpet"
-	LIMPET_BIN="$(CACHE)/screenshots/limpet" LIMPET_E2E_SCREENSHOTS="$(CURDIR)/docs/images" LIMPET_E2E_LOAD_MINUTES=$(or $(MINUTES),5) \
-		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(MAKE) e2e-browser RUN='(cluster|kubernetes|failures)'
+	LIMPET_BIN="$(CACHE)/screenshots/limpet" LIMPET_E2E_SCREENSHOTS="$(CURDIR)/docs/images" LIMPET_E2E_LOAD_MINUTES=$(or $(MINUTES),10) \
+		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(GO) test -C e2e/kube -count=1 -timeout 1h -v -run '$(RUN)' .
 	pngquant --force --strip --nofs --speed 1 --ext .png docs/images/console-*.png
 
 aged: # the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some

@@ -63,7 +63,7 @@ type consoleBoards struct {
 }
 
 // startBoards starts board1 to board3. Kubernetes does not run yet.
-func startBoards(t *testing.T) *consoleBoards {
+func startBoards(t *testing.T, flags ...string) *consoleBoards {
 	t.Helper()
 	chromium, err := exec.LookPath("chromium-headless-shell")
 	must(t, "please install the package chromium-headless-shell", err)
@@ -93,7 +93,7 @@ func startBoards(t *testing.T) *consoleBoards {
 		t.Cleanup(func() { _ = s.Close() })
 		b.members[name], b.otherEndpoints = s, append(b.otherEndpoints, s.Endpoint)
 	}
-	b.launchMembers(t)
+	b.launchMembers(t, flags)
 	urls := map[string]string{}
 	for name, s := range b.members {
 		until(t, t.Context(), storeStartDeadline, name+" healthy", s.Healthy)
@@ -148,7 +148,7 @@ func (b *consoleBoards) startBucket(t *testing.T) []string {
 	return []string{"--backup=" + place, "--s3-access-key=limpet", "--s3-secret-key=not-a-secret"}
 }
 
-func (b *consoleBoards) launchMembers(t *testing.T) {
+func (b *consoleBoards) launchMembers(t *testing.T, flags []string) {
 	t.Helper()
 	ports, err := FreePorts(len(b.members) + 1)
 	must(t, "choose ports", err)
@@ -163,7 +163,7 @@ func (b *consoleBoards) launchMembers(t *testing.T) {
 	for _, s := range b.members {
 		s.args = append(s.args, "--initial-cluster="+strings.Join(peers, ","), "--gossip-address=127.0.0.1:0",
 			"--token=0123456789abcdef0123456789abcdef", "--max-txn-ops=1000", "--bcrypt-cost=4", "--ui-hosts=rack.test")
-		s.args = append(s.args, backup...)
+		s.args = slices.Concat(s.args, backup, flags)
 		if os.Getenv("LIMPET_E2E_SCREENSHOTS") == "" { // a busy disk must cause no election and no warning
 			s.args = append(s.args, "--unsafe-no-fsync")
 		}

@@ -20,7 +20,6 @@ test("the first page shows members and charts, and refreshes itself", async (pag
   await see(page, "#card-tile", /Written per day\s+([\d.,]+\s\w*B\s+by board\d|Not known)/i);
   await see(page, "#log", /\d\d:\d\d:\d\d GMT.*leader/s);
   await until(async () => assert.equal(await page.locator(".chart:first-child .line[d^=M]").count(), 3));
-  await screenshot(page, "cluster", "#charts figure:nth-child(6)");
 
   await page.click("#checks summary");
 
