@@ -20,7 +20,7 @@ var version string
 //go:embed docs/operations.md docs/places.md docs/revert.md docs/schema.md docs/security.md
 //go:embed docs/slow.md docs/snapshots.md docs/troubleshooting.md docs/upgrade.md docs/wear.md docs/witness.md
 //go:embed docs/import.md docs/k3s-move.md docs/many-sites.md docs/patroni.md docs/tried.md docs/tutorial.md
-//go:embed docs/split-brain.md docs/three-servers.md docs/monitoring.md docs/rehearsal.md docs/restore.md
+//go:embed docs/split-brain.md docs/three-servers.md docs/monitoring.md docs/restore.md
 //go:embed docs/theft.md docs/how-it-works.md docs/one-server.md docs/small-etcd.md
 var pages embed.FS
 

@@ -142,7 +142,7 @@ func TestSearchFindsThePage(t *testing.T) {
 		{"How do I set up a new k3s?", "external datastore", "k3s"},
 		{"Can two clusters both accept writes?", "split brain", "split-brain"},
 		{"Can I restore yesterday's state?", "point-in-time recovery", "backup"},
-		{"What if all disks are lost?", "disaster recovery", "restore"},
+		{"What if all disks are lost?", "disaster recovery", "failed-node"},
 		{"What if two of three nodes are lost?", "lost quorum", "failed-node"},
 		{"How do I undo an upgrade?", "rollback", "upgrade"},
 		{"Why are writes slow?", "latency", "slow"},

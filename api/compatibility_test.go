@@ -28,13 +28,17 @@ var quoted = regexp.MustCompile("`([^`]+)`")
 // each of them.
 func compatibilityRows(t *testing.T, section string) map[string]tableRow {
 	t.Helper()
-	text, err := os.ReadFile("../docs/compatibility.md")
+	page := "docs/compatibility.md"
+	if strings.HasPrefix(section, "etcd's ") {
+		page = "docs/reference.md"
+	}
+	text, err := os.ReadFile("../" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, rest, found := strings.Cut(string(text), "\n## "+section+"\n")
 	if !found {
-		t.Fatalf("docs/compatibility.md has no section %s", section)
+		t.Fatalf("%s has no section %s", page, section)
 	}
 	rest, _, _ = strings.Cut(rest, "\n## ")
 	rows := map[string]tableRow{}
@@ -62,12 +66,12 @@ func wantRows(t *testing.T, section string, rows map[string]tableRow, have []str
 	t.Helper()
 	for _, name := range have {
 		if _, ok := rows[name]; !ok {
-			t.Errorf("%s: %s has no row in docs/compatibility.md", section, name)
+			t.Errorf("%s: %s has no row in the manual", section, name)
 		}
 	}
 	for name := range rows {
 		if !slices.Contains(have, name) {
-			t.Errorf("%s: docs/compatibility.md has a row for %s, which does not exist", section, name)
+			t.Errorf("%s: the manual has a row for %s, which does not exist", section, name)
 		}
 	}
 }
@@ -175,13 +179,13 @@ func testCompatibilityOfV2(t *testing.T, network *sim.Network) {
 	}
 }
 
-// TestCompatibilityOfMetrics checks that docs/compatibility.md has a row for each metric with a name of
+// TestCompatibilityOfMetrics checks that docs/reference.md has a row for each metric with a name of
 // etcd's, and no others. Metrics of Go's collectors share a row for each prefix, and limpet's own metrics
 // need none.
 func TestCompatibilityOfMetrics(t *testing.T) { sim.Run(t, testCompatibilityOfMetrics) }
 
 func testCompatibilityOfMetrics(t *testing.T, network *sim.Network) {
-	rows := compatibilityRows(t, "Metrics")
+	rows := compatibilityRows(t, "etcd's metrics")
 	shown := map[string]bool{}
 	for _, m := range membertest.StartAll(t, membertest.Founders(t, network, 3)...) {
 		if _, err := pb.NewLeaseClient(m.Conn).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{TTL: 10}); err != nil {
@@ -198,10 +202,10 @@ func testCompatibilityOfMetrics(t *testing.T, network *sim.Network) {
 	}
 	for name := range shown {
 		if family, _, _ := strings.Cut(name, "_"); !strings.HasPrefix(name, "limpet_") && rows[name].state == "" && rows[family+"_*"].state == "" {
-			t.Errorf("%s has no row in docs/compatibility.md", name)
+			t.Errorf("%s has no row in docs/reference.md", name)
 		}
 		if rows[name].state == "refused" {
-			t.Errorf("docs/compatibility.md says that %s does not exist, but a member has it", name)
+			t.Errorf("docs/reference.md says that %s does not exist, but a member has it", name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(rows)) {
@@ -209,7 +213,7 @@ func testCompatibilityOfMetrics(t *testing.T, network *sim.Network) {
 		case shown[name], r.state == "refused", strings.HasSuffix(name, "_*"), strings.HasPrefix(name, "etcd_network_snapshot_"): // these appear after a snapshot was sent
 		case name == "grpc_server_handling_seconds": // see TestExtensiveMetrics
 		default:
-			t.Errorf("docs/compatibility.md has a row for %s, which no member has", name)
+			t.Errorf("docs/reference.md has a row for %s, which no member has", name)
 		}
 	}
 }
@@ -226,30 +230,31 @@ func flagsIn(text string, line *regexp.Regexp) []string {
 	return out
 }
 
-// TestCompatibilityOfFlags checks that docs/compatibility.md has a row for each flag of limpet server, and no
+// TestCompatibilityOfFlags checks that docs/reference.md has a row for each flag of limpet server, and no
 // others. The help text and the rows must agree on which flags have no effect.
 func TestCompatibilityOfFlags(t *testing.T) {
 	help, err := os.ReadFile("../cli/testdata/server-help-all.txt") // cli.TestServerHelp checks that it is up to date
 	if err != nil {
 		t.Fatal(err)
 	}
-	text, err := os.ReadFile("../docs/compatibility.md")
+	text, err := os.ReadFile("../docs/reference.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, ownTable, _ := strings.Cut(string(text), "\n### Flags that etcd does not have\n")
 	ownTable, _, _ = strings.Cut(ownTable, "\n## ")
-	rows, own := compatibilityRows(t, "Flags"), flagsIn(ownTable, quoted)
+	rows, own := compatibilityRows(t, "etcd's flags"), flagsIn(ownTable, quoted)
 	_, last, _ := strings.Cut(string(help), "\nAccepted for compatibility:\n")
 	withoutEffect := flagsIn(last, flagLine)
 	if len(withoutEffect) < 90 || len(own) < 5 {
 		t.Fatalf("got %d flags without effect in the help and %d flags of limpet's own in the document, want at least 90 and 5: has their format changed?", len(withoutEffect), len(own))
 	}
 	have := slices.DeleteFunc(flagsIn(string(help), flagLine), func(f string) bool { return slices.Contains(own, f) })
-	wantRows(t, "Flags", rows, have)
+	wantRows(t, "etcd's flags", rows, have)
 	for _, f := range have {
 		if without := slices.Contains(withoutEffect, f); without && rows[f].state == "works" || !without && rows[f].state == "no effect" {
-			t.Errorf("%s: docs/compatibility.md has the state %q, but in the help it has no effect: %v", f, rows[f].state, without)
+			t.Errorf("%s: docs/reference.md has the state %q, but in the help it has no effect: %v",
+				f, rows[f].state, without)
 		}
 	}
 }

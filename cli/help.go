@@ -21,7 +21,7 @@ const commonTasks = `What do you want to do?
 What has gone wrong?
 
     something was deleted or changed    sudo limpet revert
-    the only node or all nodes died     limpet help restore/all-nodes-are-lost
+    the only node or all nodes died     limpet help failed-node/all-nodes-are-lost
     one node or card of several died    limpet help failed-node/replace-a-board
     two of three nodes died: no quorum  limpet help failed-node/recover-from-a-lost-quorum
     the database is damaged             limpet help failed-node/a-damaged-database

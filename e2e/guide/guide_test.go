@@ -80,9 +80,9 @@ var testedElsewhere = map[string]string{
 	"monitoring.md":    "TestThreeServersTutorial in e2e/install",
 	"one-server.md":    "TestOneServerTutorial in e2e/install",
 	"small-etcd.md":    "TestSmallEtcdTutorial in e2e/install",
-	"failed-node.md":   "TestOperations and TestBoardDiedBesideWitness in e2e/install",
+	"failed-node.md":   "TestOperations, TestOnlyBoard and TestBoardDiedBesideWitness in e2e/install",
 	"theft.md":         "TestAfterATheft in e2e/install",
-	"restore.md":       "TestOnlyBoard, TestSnapshots, TestManySites and TestThreeServersTutorial in e2e/install",
+	"restore.md":       "TestSnapshots, TestManySites and TestThreeServersTutorial in e2e/install",
 }
 
 // blocksNameBoard are the guides in which each block must name its board.

@@ -90,7 +90,7 @@ func TestOnlyBoard(t *testing.T) {
 	card := r.boards[0]
 	card.Must(mountNAS)
 	card.Write(userHome+"/recovery-key", key, 0o644)
-	r.follow("restore.md", "All nodes are lost")
+	r.follow("failed-node.md", "All nodes are lost")
 	card.waitValue("before", "the disaster")
 	checkSays(t, card.Read(includedFile), "secret of k3s")
 }
@@ -237,7 +237,7 @@ func (r *reader) typeBlock(m *Machine, b guide.Block) {
 	}
 	pasted := strings.NewReplacer("LIMPET_TOKEN=TOKEN", tokenOption)
 	for _, s := range steps {
-		if s.Command == "LIMPET_TOKEN=TOKEN sh install.sh --join board1" { // the page says which command prints it
+		if s.Command == "LIMPET_TOKEN=… sh install.sh …" { // the page says which command prints it
 			s.Command = printedLine(r.t, r.boards[0].Must("limpet member add-node"), "install.sh")
 		}
 		if !b.Hidden {

@@ -123,7 +123,7 @@ func (s *site) loseOnlyCard() {
 		s.first().AsUser(s.from, "sh install.sh --restore-from "+backupFolder).MustSucceed()
 	} else {
 		s.first().Write(userHome+"/recovery-key", s.recoveryKey, 0o644)
-		s.follow("restore.md", "All nodes are lost")
+		s.follow("failed-node.md", "All nodes are lost")
 	}
 	s.checkServes(nil)
 }

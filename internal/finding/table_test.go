@@ -1,36 +1,43 @@
 package finding
 
 import (
+	"fmt"
 	"maps"
 	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"limpet/docs/doctest"
 )
 
-// TestManualHasAllFindings compares the IDs and the usual levels in the table with those in docs/doctor.md.
-func TestManualHasAllFindings(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/doctor.md")
+// TestReferenceOfFindings writes the list in docs/reference.md from the table. The meanings are in a file, since the
+// program has no use for them.
+func TestReferenceOfFindings(t *testing.T) {
+	text, err := os.ReadFile("testdata/meanings.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, tables, _ := strings.Cut(string(manual), "\n## Findings\n")
-	tables, _, _ = strings.Cut(tables, "\n## ")
+
+	list := "| ID and usual level | meaning |\n|---|---|\n"
 	missing := maps.Clone(rows)
-	for _, cells := range regexp.MustCompile("(?m)^[|] `([^|]+)` [|]([^|]+)").FindAllStringSubmatch(tables, -1) {
-		for id := range strings.SplitSeq(cells[1], "`, `") {
-			if r := missing[id]; r == nil {
-				t.Errorf("docs/doctor.md has %s twice, or the table does not have it", id)
-			} else if !strings.Contains(cells[2], string(r.level)) {
-				t.Errorf("docs/doctor.md gives %s the level %q, want %s", id, cells[2], r.level)
+	for _, line := range regexp.MustCompile(`(?m)^([^#:\n]+): (.+)`).FindAllStringSubmatch(string(text), -1) {
+		var kinds []string
+		for id := range strings.FieldsSeq(line[1]) {
+			if missing[id] == nil {
+				t.Fatalf("testdata/meanings.txt has %s twice, or the table does not have it", id)
 			}
+			kinds = append(kinds, fmt.Sprintf("`%s` (%s)", id, rows[id].level))
 			delete(missing, id)
 		}
+		list += "| " + strings.Join(kinds, ", ") + " | " + line[2] + " |\n"
 	}
+
 	if len(missing) > 0 {
-		t.Errorf("docs/doctor.md lacks the findings %v", slices.Sorted(maps.Keys(missing)))
+		t.Fatalf("testdata/meanings.txt lacks the findings %v", slices.Sorted(maps.Keys(missing)))
 	}
+	doctest.Keep(t, "../../docs/reference.md", "findings", list)
 }
 
 // TestEachCommandIsAccountedFor requires for each problem a test that ends it with its command, or a reason.

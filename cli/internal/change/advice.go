@@ -190,7 +190,7 @@ func (c installation) printNextBoard(r *cluster.Report, token string) {
 		return
 	case r.Cluster != "" && r.Leader == "" && len(r.Members) > 1:
 		c.info("The cluster has no quorum, so no node can join. Start its other members, " +
-			"or see limpet help restore/the-data-has-survived-on-another-disk")
+			"or see limpet help failed-node/the-data-has-survived-on-another-disk")
 		return
 	}
 

@@ -171,7 +171,7 @@ func (c installation) warnOfLostSettings() {
 	if c.before == nil && id.Backup.Line != "" && c.Value("backup")+installer("RESTORE_FROM") == "" {
 		c.alert("%s has a member's data, but this system lacks its settings, such as those of its backup. To get "+
 			"them back, run %s-uninstall.sh --keep-data, then install.sh --restore-from: "+
-			"see limpet help restore/the-data-has-survived-on-another-disk",
+			"see limpet help failed-node/the-data-has-survived-on-another-disk",
 			c.dataDir(), c.serviceName())
 	}
 }

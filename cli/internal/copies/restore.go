@@ -47,7 +47,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 		Description: "Use this if all data is lost, or must go back in time. To undo one mistake, use\n" +
 			"limpet revert. If a node has its data but no quorum, use limpet recover. For a damaged\n" +
 			"database, use limpet check.\n\n" +
-			"On a new card or node, use the installer, as limpet help restore/all-nodes-are-lost says:\n\n" +
+			"On a new card or node, use the installer, as limpet help failed-node/all-nodes-are-lost says:\n\n" +
 			"    sh install.sh --restore-from PLACE --recovery-key-file key\n\n" +
 			"SOURCE is a backup destination, a limpet or etcd snapshot, or k3s's state.db. It is not\n" +
 			"modified. The default is the newest intact state in this node's backup.\n\n" +
@@ -258,7 +258,7 @@ func (r *backupRestore) checkDataDir() error {
 
 func noDataDirError(c *cli.Context) error {
 	return fmt.Errorf("%s needs --data-dir, the new data directory; for a new disk, "+
-		"see limpet help restore/all-nodes-are-lost", cmdline.CommandPath(c))
+		"see limpet help failed-node/all-nodes-are-lost", cmdline.CommandPath(c))
 }
 
 func absolutePaths(list string) (paths []string, err error) {

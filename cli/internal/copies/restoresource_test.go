@@ -27,8 +27,8 @@ func TestRestoreTakesAnySource(t *testing.T) {
 	for _, source := range []string{place, file, "--from=" + file, snapshots + "/latest", zipped, kineFile(t)} {
 		wantTexts(t, mustRun(t, "restore", source, "--data-dir", sim.TempDir(t)+"/new"), "is now member")
 	}
-	wantRefusal(t, "help restore/all", "restore", place)
-	wantRefusal(t, "help restore/all", "restore", file)
+	wantRefusal(t, "help failed-node/all", "restore", place)
+	wantRefusal(t, "help failed-node/all", "restore", file)
 	for args, want := range map[string]string{
 		file + " --at 1m":           "is a single file",
 		file + " " + file:           "one source",
