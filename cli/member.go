@@ -30,7 +30,7 @@ func memberCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "member",
 		Usage: "show and change the members of the cluster",
-		Description: "New members usually add themselves: start them with the token and --join. A member that is\n" +
+		Description: "To add a node, run the command that limpet member add-node prints. A member that is\n" +
 			"switched off remains a member. Only remove and leave take a member out of the cluster. To\n" +
 			"replace a node, see limpet help failed-node.",
 		Subcommands: []*cli.Command{

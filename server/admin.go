@@ -101,7 +101,7 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+endPath, a.backupAction((*continuousBackup).end))
 	mux.HandleFunc("POST "+undoPath, a.rollBackBackup)
 	mux.HandleFunc("POST "+offPath, a.backupAction((*continuousBackup).disable))
-	mux.HandleFunc("POST "+acceptPath, a.action(a.acceptData))
+	mux.HandleFunc("POST "+acceptPath, a.backupAction((*continuousBackup).acceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)
 	a.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
 }
@@ -226,7 +226,7 @@ func (a *adminServer) flush(ctx context.Context) error {
 
 // storeFiles takes the files of --backup-include, which the member itself may not read.
 func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
-	a.action(func(ctx context.Context) error {
+	a.backupAction(func(b *continuousBackup, ctx context.Context) error {
 		sealed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, archive.MaxBundleBytes))
 		if err != nil {
 			return err
@@ -235,11 +235,7 @@ func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		s := a.built.caughtUp()
-		if s == nil {
-			return errInNoCluster
-		}
-		running := s.backup.running.Load()
+		running := b.running.Load()
 		if running == nil || running.shipper == nil {
 			return errors.New("the member runs without --backup: restart it with its new settings")
 		}

@@ -62,12 +62,8 @@ func (b *continuousBackup) reportLineage(o Backup, l archive.Lineage) {
 	}
 }
 
-func (a *adminServer) acceptData(context.Context) error {
-	s := a.built.caughtUp()
-	if s == nil {
-		return errInNoCluster
-	}
-	running := s.backup.running.Load()
+func (b *continuousBackup) acceptData(context.Context) error {
+	running := b.running.Load()
 	if running == nil || running.shipper == nil {
 		return errors.New("nothing to accept: the member runs without --backup")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"net"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/cli/serverflags"
+	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/shell"
 	"limpet/server"
@@ -109,19 +109,8 @@ func (m *InstalledMember) localHost(u *url.URL) string {
 }
 
 func firstCertificate(file string) *x509.Certificate {
-	data, err := os.ReadFile(file) // fails if the name is empty
-	if err != nil {
-		return nil
-	}
-	block, _ := pem.Decode(data)
-	if block == nil {
-		return nil
-	}
-	leaf, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return nil
-	}
-	return leaf
+	data, _ := os.ReadFile(file) // fails if the name is empty
+	return settings.FirstCertificate(data)
 }
 
 // UsesTLS reports whether the scheme of an endpoint stands for TLS.

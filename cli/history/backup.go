@@ -100,7 +100,7 @@ func (h *historyClient) findBackup(ctx context.Context) (*pastBackup, error) {
 		return nil, h.explainRights(from, err)
 	}
 	for _, line := range place.Lines {
-		line.Keys, line.CacheBytes = archive.RecoveryKeys(keys), h.cacheBytes
+		line.Keys, line.CacheBytes = keys, h.cacheBytes
 	}
 	if m := report.ShippingMember(); m != nil && !h.onlyBackup() {
 		_ = place.Select(m.Backup.Line) // other histories may be those of clones; chooseLine reports a missing one

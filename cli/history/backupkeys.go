@@ -11,6 +11,7 @@ import (
 	"limpet/archive"
 	"limpet/internal/memory"
 	"limpet/sqlstore"
+	"limpet/txn"
 )
 
 // valueBytes returns how many bytes of values are read from a backup at once. The backup is in the order of time, and
@@ -146,8 +147,5 @@ func keyValueOf(row *sqlstore.Row) *mvccpb.KeyValue {
 	if row == nil {
 		return nil
 	}
-	return &mvccpb.KeyValue{
-		Key: []byte(row.Key), Value: row.Value, Lease: row.Lease,
-		CreateRevision: row.Create, ModRevision: row.ID.Rev(), Version: row.Version,
-	}
+	return txn.KeyValue(row)
 }

@@ -24,6 +24,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
+	"limpet/internal/encryption"
 	"limpet/server"
 )
 
@@ -99,7 +100,8 @@ func withUnpacked(c *cli.Context, file string, do func(file string) error) error
 		return err
 	}
 	progress := printer.NewProgressLine("unpacking")
-	opening := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Progress: progress.Update, Keys: keys}
+	opening := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Progress: progress.Update}
+	opening.Keys = encryption.RecoveryKeys(keys)
 	_, d, err := opening.Open(c.Context, file)
 	progress.Clear()
 	if err != nil {

@@ -35,11 +35,8 @@ func withOwnAddresses(list string, network *localnet.Network) (string, error) {
 			continue
 		}
 
-		other, err := netip.ParseAddrPort(host)
-		if err != nil {
-			return "", fmt.Errorf("%s: %w", text, err)
-		}
-		own, _ := network.Addresses() // without a list, none is found
+		other, _ := netip.ParseAddrPort(host) // an invalid address is in no network
+		own, _ := network.Addresses()         // without a list, none is found
 		found := slices.IndexFunc(own, func(a localnet.Address) bool {
 			isVPN := a.Bits == other.Addr().BitLen() && a.Interface == network.InterfaceTo(other.Addr()) // no subnet
 			return isVPN || netip.PrefixFrom(a.IP, a.Bits).Contains(other.Addr())

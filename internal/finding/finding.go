@@ -8,6 +8,7 @@
 package finding
 
 import (
+	"maps"
 	"slices"
 	"sort"
 	"strings"
@@ -185,3 +186,16 @@ const KeyIsMissing = "it is encrypted, and its recovery key is missing (--recove
 
 // LoginMayBeLost begins a loss of a salvage after which the command does not start the member.
 const LoginMayBeLost = "authentication is OFF, and it is not known whether it was on"
+
+// Differences lists names by their values, such as "v1 on a and b, v2 on c". It returns "" if all have one value.
+func Differences(names map[string][]string, separator string) string {
+	if len(names) < 2 {
+		return ""
+	}
+	var parts []string
+	for _, value := range slices.Sorted(maps.Keys(names)) {
+		slices.Sort(names[value])
+		parts = append(parts, value+" on "+strings.Join(names[value], " and "))
+	}
+	return strings.Join(parts, separator)
+}

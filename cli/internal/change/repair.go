@@ -56,7 +56,8 @@ client could read and change all keys. To turn it on while the client port is cl
     sudo limpet etcdctl user add root
     sudo limpet etcdctl auth enable
     %s
-Then add the other users; see limpet help security/users. To start without authentication instead, run:
+Then add the other users; see limpet help security/users.
+If authentication was never on, or to start anyway:
     sudo %s
 `
 

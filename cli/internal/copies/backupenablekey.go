@@ -21,7 +21,7 @@ func (e *backupEnabler) chooseKey() (err error) {
 	if _, err := os.Lstat(e.c.String("key-out")); err == nil && e.c.String("recovery-key-file") == "" {
 		_ = e.c.Set("recovery-key-file", e.c.String("key-out")) // an earlier run has written it
 	}
-	if e.keys, err = readRecoveryKeys(e.c); err != nil {
+	if e.keys, err = recoverykey.Read(e.c); err != nil {
 		return err
 	}
 	given, named := encryption.RecoveryKeys(e.keys).PublicKeys(), e.c.String("backup-public-key")

@@ -7,7 +7,6 @@ import (
 
 	"limpet/archive"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 )
@@ -21,12 +20,6 @@ func backupPlaceFlags() []cli.Flag {
 		&cli.StringFlag{Name: "cluster", Aliases: []string{"cluster-name"},
 			Usage: "`ID` or name of the cluster, if the destination has several"},
 	}, serverflags.S3KeyFlags(), []cli.Flag{printer.OutputFlag()})
-}
-
-// readRecoveryKeys returns nil if none was given.
-func readRecoveryKeys(c *cli.Context) (archive.RecoveryKeys, error) {
-	keys, err := recoverykey.Read(c)
-	return archive.RecoveryKeys(keys), err
 }
 
 // withLines calls do with the lines of a place, at least one. If cluster is not empty, it selects one;

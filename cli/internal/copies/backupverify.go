@@ -17,6 +17,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/member/sharedbackup"
@@ -31,7 +32,7 @@ var errNotWhole = errors.New("the backup is incomplete. If its newest changes ca
 	"remove the corrupt objects and restart that member. Older generations stay incomplete until they expire")
 
 func verifyBackup(c *cli.Context) error {
-	keys, err := readRecoveryKeys(c)
+	keys, err := recoverykey.Read(c)
 	if err != nil {
 		return err
 	}

@@ -165,7 +165,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	if dir == "" {
 		return errors.New("--data-dir is missing: give the new member's data directory")
 	}
-	if err := server.MayRestore(newMemberConfig(c, version), bumpOf(c).by); err != nil {
+	if err := server.MayRestore(restoreConfig(c, version), bumpOf(c).by); err != nil {
 		return err
 	}
 	if dry && temp == "" {
@@ -196,7 +196,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 	if !report.DryRun {
 		restoring := restoringOf(c, folder.database())
 		restoring.IsBuilt, restoring.IsImported, restoring.From = true, true, c.String("replaces")
-		made, err := makeMember(c, newMemberConfig(c, version), restoring, "error")
+		made, err := makeMember(c, restoreConfig(c, version), restoring, "error")
 		if err != nil {
 			return fmt.Errorf("create a member from the imported data: %w", err)
 		}
@@ -234,14 +234,6 @@ func copySource(c *cli.Context, src migrate.Source, file string, progress migrat
 			printer.SizeText(info.Size()), printer.SizeText(quota), 2*info.Size()))
 	}
 	return s, err
-}
-
-func newMemberConfig(c *cli.Context, version string) server.Config {
-	cfg := server.DefaultConfig()
-	cfg.DataDir, cfg.WALDir, cfg.Version = c.String("data-dir"), c.String("wal-dir"), version
-	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
-	cfg.Name = cmp.Or(c.String("name"), cfg.Name)
-	return cfg
 }
 
 func printImport(w io.Writer, r importReport, output string) error {

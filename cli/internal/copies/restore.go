@@ -245,7 +245,7 @@ func (r *backupRestore) readFlags() (err error) {
 			return cmdline.InvalidValue("at", c.String("at"), "a time after 1970")
 		}
 	}
-	r.keys, err = readRecoveryKeys(c)
+	r.keys, err = recoverykey.Read(c)
 	return err
 }
 
@@ -286,18 +286,16 @@ func (r *backupRestore) chooseLine() error {
 }
 
 // useLine takes the result of lastLine.
-func (r *backupRestore) useLine(line *archive.Line) error {
+func (r *backupRestore) useLine(line *archive.Line) (err error) {
 	if line == nil {
 		return fmt.Errorf("%s has the backups of %d clusters; choose one with --cluster:%s",
 			r.source, len(r.place.Lines), backupplace.LinesText(r.place.Lines))
 	}
 
 	if r.keys == nil && line.Summary().Encrypted {
-		typed, err := recoverykey.AskForMissing(r.c)
-		if err != nil {
+		if r.keys, err = recoverykey.AskForMissing(r.c); err != nil {
 			return err
 		}
-		r.keys = archive.RecoveryKeys(typed)
 	}
 
 	line.Keys = r.keys

@@ -2,8 +2,6 @@ package copies
 
 import (
 	"bytes"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +13,7 @@ import (
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/member/settings"
 	"limpet/internal/shell"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -131,24 +130,13 @@ func (r *backupRestore) checkK3sCertificates() {
 			continue
 		}
 		restored, err := os.ReadFile(path)
-		if err == nil && !bytes.Equal(certificateKey(restored), certificateKey(own)) {
+		a, b := settings.FirstCertificate(restored), settings.FirstCertificate(own)
+		hasOwnKey := a != nil && b != nil && bytes.Equal(a.RawSubjectPublicKeyInfo, b.RawSubjectPublicKeyInfo)
+		if err == nil && !hasOwnKey {
 			r.result.warn("the restored k3s certificates do not match this member's token. Once the member runs, " +
 				"create new ones: " + r.k3sConfigCommand(filepath.Dir(path)))
 		}
 	}
-}
-
-// certificateKey returns the public key of the first certificate in PEM, or nil.
-func certificateKey(data []byte) []byte {
-	block, _ := pem.Decode(data)
-	if block == nil {
-		return nil
-	}
-	cert, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		return nil
-	}
-	return cert.RawSubjectPublicKeyInfo
 }
 
 func (r *restoreResult) printSettings(w, details io.Writer) {

@@ -43,11 +43,16 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 	}
 	const force = "To replace the data of the whole site instead, add --force, and then run limpet member rejoin " +
 		"on the other machines"
-	isNewCard := cfg.Service.Name == ""
+	join := "If only this member is broken, stop it, and run: limpet member rejoin"
+	if cfg.Service.Name == "" { // a new card
+		join = "To join the cluster, run sudo limpet member add-node on one of its nodes, and the printed command " +
+			"here. To rehearse a restore, add --backup="
+	}
+
 	switch {
 	case len(running) > 0 && running[0].HasLeader:
 		return fmt.Errorf("no restore is needed: the cluster runs on %s, and a restore would split it. %s. %s",
-			running[0].Names(), joinAdvice(isNewCard), force)
+			running[0].Names(), join, force)
 	case len(running) > 0:
 		return fmt.Errorf("the cluster has no leader, but its data is still on %s, and may be newer than the backup: "+
 			"see limpet help failed-node. %s", running[0].Names(), force)
@@ -57,13 +62,4 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 			sight.Untrusted[0], force)
 	}
 	return nil
-}
-
-// joinAdvice says how this machine gets the data of a cluster that runs.
-func joinAdvice(isNewCard bool) string {
-	if !isNewCard {
-		return "If only this member is broken, stop it, and run: limpet member rejoin"
-	}
-	return "To join the cluster, run sudo limpet member add-node on one of its nodes, and the printed command here. " +
-		"To rehearse a restore, add --backup="
 }

@@ -16,7 +16,6 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
-	"limpet/internal/encryption"
 	"limpet/internal/finding"
 	"limpet/internal/plural"
 	"limpet/server"
@@ -26,7 +25,7 @@ var errCannotAsk = errors.New("a script gives no answer")
 
 // salvage chooses the job. A script that has stopped the service, or gives no answer, keeps the control of the service.
 func salvage(c *cli.Context, cfg server.Config) error {
-	keys, err := readRecoveryKeys(c)
+	keys, err := recoverykey.Read(c)
 	if err != nil {
 		return err
 	}
@@ -91,7 +90,7 @@ func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys)
 	progress := new(fileProgress)
 	defer progress.clear()
 
-	var typed encryption.RecoveryKeys
+	var typed archive.RecoveryKeys
 	var typingErr error
 	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
 		Checking: server.Checking{Progress: progress.update}, Keys: keys,

@@ -15,6 +15,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
+	"limpet/internal/encryption"
 	"limpet/server"
 )
 
@@ -63,7 +64,7 @@ func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (*backup.Co
 	}
 	progress := printer.NewProgressLine("reading")
 	defer progress.Clear()
-	o.Keys, o.Progress = keys, progress.Update
+	o.Keys, o.Progress = encryption.RecoveryKeys(keys), progress.Update
 	return o.Open(c.Context, file)
 }
 

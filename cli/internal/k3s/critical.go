@@ -58,15 +58,7 @@ func (data Data) difference(valueOf func(Server) string) string {
 			names[value] = append(names[value], s.Name)
 		}
 	}
-	if len(names) < 2 {
-		return ""
-	}
-	var parts []string
-	for _, value := range slices.Sorted(maps.Keys(names)) {
-		slices.Sort(names[value])
-		parts = append(parts, value+" on "+strings.Join(names[value], " and "))
-	}
-	return printer.Printable(strings.Join(parts, ", but "))
+	return printer.Printable(finding.Differences(names, ", but "))
 }
 
 // findings reports what is wrong with the cluster's Nodes.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/archive"
 	"limpet/cli/printer"
-	"limpet/internal/encryption"
 	"limpet/textfile"
 )
 
@@ -30,7 +30,7 @@ func Flag() cli.Flag {
 
 // Read returns the keys from Flag or LIMPET_RECOVERY_KEY, or nil if none was given. It may read the standard
 // input, so a command calls it only once.
-func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
+func Read(c *cli.Context) (keys archive.RecoveryKeys, err error) {
 	file, source := c.String("recovery-key-file"), "--recovery-key-file"
 	var data []byte
 	switch {
@@ -48,7 +48,7 @@ func Read(c *cli.Context) (keys encryption.RecoveryKeys, err error) {
 		}
 	}
 	if err == nil {
-		keys, err = encryption.ParseRecoveryKeys(string(textfile.Decode(data)))
+		keys, err = archive.ParseRecoveryKeys(string(textfile.Decode(data)))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
@@ -67,7 +67,7 @@ func ReadInput(ctx context.Context, prompt string) (string, error) {
 
 // AskForMissing asks for the keys that a command needs, but was not given. It returns nil without a terminal, with
 // --yes, and if the user has no key.
-func AskForMissing(c *cli.Context) (encryption.RecoveryKeys, error) {
+func AskForMissing(c *cli.Context) (archive.RecoveryKeys, error) {
 	if !printer.IsTerminal(os.Stdin) || c.Bool("yes") {
 		return nil, nil
 	}
@@ -77,7 +77,7 @@ func AskForMissing(c *cli.Context) (encryption.RecoveryKeys, error) {
 	if text == "" || err != nil {
 		return nil, err
 	}
-	keys, err := encryption.ParseRecoveryKeys(text)
+	keys, err := archive.ParseRecoveryKeys(text)
 	if err != nil {
 		return nil, fmt.Errorf("the typed recovery key: %w", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"limpet/internal/finding"
 )
@@ -79,15 +78,7 @@ func differenceText(members []MemberReport, valueOf func(MemberReport) string) s
 			names[value] = append(names[value], m.label())
 		}
 	}
-	if len(names) < 2 {
-		return ""
-	}
-	var parts []string
-	for _, value := range slices.Sorted(maps.Keys(names)) {
-		slices.Sort(names[value])
-		parts = append(parts, value+" on "+strings.Join(names[value], " and "))
-	}
-	return strings.Join(parts, ", ")
+	return finding.Differences(names, ", ")
 }
 
 // assessClocks names the members whose clocks differ from the middle one. Of two clocks it trusts the later one, since

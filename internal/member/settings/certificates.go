@@ -3,6 +3,7 @@ package settings
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"net"
@@ -215,4 +216,14 @@ func (c *Start) ChoosePeerTLS(self uint64, acceptsAnybody bool) (PeerTLS, error)
 		return PeerTLS{Scheme: "https", Accept: c.Keyring.MemberTLS(self)}, nil
 	}
 	return PeerTLS{Scheme: "http"}, nil
+}
+
+// FirstCertificate returns the first certificate in PEM, or nil.
+func FirstCertificate(data []byte) *x509.Certificate {
+	block, _ := pem.Decode(data)
+	if block == nil {
+		return nil
+	}
+	cert, _ := x509.ParseCertificate(block.Bytes) // nil if it is invalid
+	return cert
 }

@@ -151,22 +151,17 @@ func (c *revisionChooser) auto() error {
 		return err
 	}
 	c.bump = start - c.rev
-	if highest.Revision > c.rev {
+
+	switch {
+	case highest.Revision > c.rev:
 		c.notef("revisions continue above %d, the highest that was found (%s)", highest.Revision, highest.Where)
-		return nil
-	}
-	wouldHaveTrace := c.search.From != "" && len(c.search.Errors) == 0 // a restored cluster uploads beside its source
-	if startrev.UsesClock(c.now) && wouldHaveTrace {
-		return nil
-	}
-	if startrev.UsesClock(c.now) {
+	case !startrev.UsesClock(c.now):
+		c.warnf("found no trace of an earlier restore, and the clock is wrong (%s). If you have restored before, "+
+			"revisions may go back", c.now.UTC().Format("2006-01-02 15:04 MST"))
+	case c.search.From == "" || len(c.search.Errors) > 0: // otherwise an earlier restore would be in the backup
 		c.notef("found no trace of an earlier restore. If there was one, this machine's clock must be correct, " +
 			"or revisions may be reused")
-		return nil
 	}
-	c.warnf("found no trace of an earlier restore, and the clock is wrong (%s). If you have restored before, "+
-		"revisions may go back",
-		c.now.UTC().Format("2006-01-02 15:04 MST"))
 	return nil
 }
 
