@@ -35,7 +35,7 @@ type Earlier struct {
 
 // search looks into each place once. from is as in Restoring.
 func (e Earlier) search(ctx context.Context, dataDir, from string) *startrev.Search {
-	s := &startrev.Search{From: from}
+	s := &startrev.Search{From: from, HasSourceBackup: len(e.Backups) > 0}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)
 	own := backup.Dir{Path: filepath.Join(dataDir, datadir.SnapshotsFolder)}
@@ -158,7 +158,7 @@ func (c *revisionChooser) auto() error {
 	case !startrev.UsesClock(c.now):
 		c.warnf("found no trace of an earlier restore, and the clock is wrong (%s). If you have restored before, "+
 			"revisions may go back", c.now.UTC().Format("2006-01-02 15:04 MST"))
-	case c.search.From == "" || len(c.search.Errors) > 0: // otherwise an earlier restore would be in the backup
+	case !c.search.HasSourceBackup || len(c.search.Errors) > 0:
 		c.notef("found no trace of an earlier restore. If there was one, this machine's clock must be correct, " +
 			"or revisions may be reused")
 	}

@@ -34,9 +34,11 @@ type Trace struct {
 
 // Search collects traces. It changes nothing, and goes on after errors.
 type Search struct {
-	From   string // the line of the backup that the new cluster replaces; may be empty
-	Traces []Trace
-	Errors []error // of what could not be read, and may have had a higher revision
+	// HasSourceBackup: the data is from a continuous backup, to whose destination an earlier restore has uploaded.
+	HasSourceBackup bool
+	From            string // the line of the backup that the new cluster replaces; may be empty
+	Traces          []Trace
+	Errors          []error // of what could not be read, and may have had a higher revision
 }
 
 // Highest returns the trace with the highest revision among those that match, or the zero Trace.
