@@ -5,11 +5,12 @@ import (
 	"testing"
 )
 
-func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
+// newCardWithLogin has authentication on, and a snapshot from before its first user.
+func newCardWithLogin(t *testing.T) *card {
 	c := newCard(t)
 	c.configure("berlin")
 	at, stop := c.start()
-	c.mustRun("snapshot save --endpoints " + at + " ROOT/open.db")
+	c.mustRun("snapshot save --endpoints " + at + " --place DATA/snapshots")
 	client := connectTo(t, at)
 	_, err := client.UserAdd(t.Context(), "root", "secret")
 	c.must(err)
@@ -19,19 +20,23 @@ func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
 	c.must(err)
 	stop()
 	c.install()
+	return c
+}
 
-	out := c.mustRun("restore --yes ROOT/open.db")
+func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
+	c := newCardWithLogin(t)
+	out := c.mustRun("restore --yes latest")
 	c.wantServiceLog("stop k3s", "stop kitchen")
 	wantTexts(t, out, "auth enable", "systemctl start kitchen", "systemctl start k3s")
 
-	c.mustRun("restore --yes ROOT/open.db") // now the member was open before
+	c.mustRun("restore --yes latest") // now the member was open before
 	c.wantServiceLog("start kitchen")
 }
 
 func TestSalvageWithoutTheUsersStartsNothing(t *testing.T) {
-	c, _ := newRuinedCard(t)
+	c := newCardWithLogin(t)
+	c.ruin()
 	c.must(os.RemoveAll(c.place))
-	c.install()
 	c.answer("yes\nyes")
 
 	out := c.mustRun("check --salvage")

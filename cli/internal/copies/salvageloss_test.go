@@ -15,16 +15,20 @@ func newRuinedCard(t *testing.T) (_ *card, recoveryKey string) {
 	c := newCard(t)
 	c.configure("berlin")
 	c.backUp("a", "written")
+	c.ruin()
 
+	recoveryKey = os.Getenv("LIMPET_RECOVERY_KEY")
+	t.Setenv("LIMPET_RECOVERY_KEY", "")
+	return c, recoveryKey
+}
+
+// ruin destroys the database and the log.
+func (c *card) ruin() {
 	segments, err := filepath.Glob(filepath.Join(c.dataDir(), "raft", "*.wal"))
 	c.must(err)
 	for _, file := range append(segments, filepath.Join(c.dataDir(), datadir.DatabaseFile)) {
 		c.must(os.WriteFile(file, bytes.Repeat([]byte("junk"), 16<<10), 0o600))
 	}
-
-	recoveryKey = os.Getenv("LIMPET_RECOVERY_KEY")
-	t.Setenv("LIMPET_RECOVERY_KEY", "")
-	return c, recoveryKey
 }
 
 // pipe makes the standard input a file with this text, as in a script.

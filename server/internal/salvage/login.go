@@ -21,10 +21,12 @@ type loginGuard struct {
 	hasSign bool // there was one
 	// lacksRecords: the rules may be incomplete.
 	lacksRecords bool
+	// hasLostRecords: the database is incomplete, so the rules may be from a copy that is older than the users.
+	hasLostRecords bool
 }
 
 func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses) *loginGuard {
-	g := &loginGuard{lacksRecords: base.LacksRecords}
+	g := &loginGuard{lacksRecords: base.LacksRecords, hasLostRecords: base.LacksRecords || db.Losses().LacksRecords}
 	isSwitch := func(r sqlstore.Record) bool { return r.Kind == auth.RecordAuth }
 	records, losses := db.Records(), db.Losses()
 	i := slices.IndexFunc(records, isSwitch)
@@ -61,7 +63,7 @@ func (g *loginGuard) secure(
 	}
 	mayHaveBeenOn := g.wasOn || g.lacksRecords && !g.hasSign && len(rules.Users()) > 0
 	if !rules.Enabled() && !mayHaveBeenOn {
-		if !g.hasSign && g.lacksRecords || report.LostEntries != nil && rules.User(auth.Root) != nil {
+		if !g.hasSign && g.hasLostRecords || report.LostEntries != nil && rules.User(auth.Root) != nil {
 			report.addf(finding.LoginMayBeLost + ": if it was, add the users and run limpet etcdctl auth enable")
 		}
 		return "", nil
