@@ -188,7 +188,7 @@ screenshots: # the pictures in docs/images, after MINUTES (10) of load; RUN=Idle
 	$(MAKE) build VERSION=$(VERSION) BINARY="$(CACHE)/screenshots/limpet"
 	LIMPET_BIN="$(CACHE)/screenshots/limpet" LIMPET_E2E_SCREENSHOTS="$(CURDIR)/docs/images" LIMPET_E2E_LOAD_MINUTES=$(or $(MINUTES),10) \
 		FONTCONFIG_FILE="$(CURDIR)/e2e/kube/browser/fonts.conf" $(GO) test -C e2e/kube -count=1 -timeout 1h -v -run '$(RUN)' .
-	pngquant --force --strip --nofs --speed 1 --ext .png docs/images/console-*.png
+	pngquant --force --strip --nofs --speed 1 --ext .png $$(git diff --name-only "docs/images/console-*.png")
 
 aged: # the jobs of the manual on old, large data and slow cards, with their times, as root: MB=2000 for more data, RUN=Cluster for some
 	cd e2e/aged && $(GO) test -count=1 -parallel 5 -timeout 24h -v -run '$(RUN)' -mb=$(or $(MB),200) -segments=$(or $(SEGMENTS),56000)
