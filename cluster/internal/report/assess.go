@@ -66,7 +66,6 @@ func (r *Report) assess() {
 	if len(r.Members) == 0 {
 		r.assessDamage(r.Name, r.Damage)
 	}
-	r.assessMounts()
 	r.assessLinks()
 	r.assessElections()
 	r.assessKeyMemory()
@@ -132,19 +131,21 @@ func (r *Report) nameMembers() {
 		f.Member = ""
 		return f
 	}
-	membersWith := map[finding.Finding]int{}
+	membersWith := map[finding.Finding][]string{}
 	for i, f := range r.Findings {
 		isFirst := f.Member != "" && slices.Index(r.Findings, f) == i
 		if isFirst && f.Level == finding.Note && strings.Contains(f.Text, finding.ThisMember) {
-			membersWith[aboutAll(f)]++
+			membersWith[aboutAll(f)] = append(membersWith[aboutAll(f)], f.Member)
 		}
 	}
 	boards := len(r.boards())
 	var out finding.List
 	for _, f := range r.Findings {
 		name := f.Member
-		if boards > 1 && membersWith[aboutAll(f)] == boards {
+		if names := membersWith[aboutAll(f)]; boards > 1 && len(names) == boards {
 			f, name = aboutAll(f), "every member"
+		} else if len(names) > 1 && finding.NoLazytime.Matches(f) {
+			f, name = aboutAll(f), strings.Join(names, " and ")
 		}
 		f.Text = strings.ReplaceAll(f.Text, finding.ThisMember, name)
 		if !slices.Contains(out, f) {

@@ -123,22 +123,12 @@ func (h *Health) wearFindings() (out finding.List) {
 		out = append(out, finding.CardLife.Unknown().New("The lifetime of the card in "+finding.ThisMember+
 			" is not known yet. For an estimate, the machine must run for a day, and limpet for an hour."))
 	}
+	if h.WastesJournal {
+		text := "The raft log of " + finding.ThisMember + " is on ext4 without lazytime, so ext4 writes its " +
+			"journal every few seconds, only to update file times."
+		out = append(out, finding.NoLazytime.New(text))
+	}
 	return out
-}
-
-// assessMounts adds one note for all boards that lack lazytime. It names no member, so that it is logged only once.
-func (r *Report) assessMounts() {
-	var names []string
-	for _, m := range r.Members {
-		if m.Health != nil && m.Health.WastesJournal {
-			names = append(names, m.label())
-		}
-	}
-
-	if len(names) > 0 {
-		r.add(finding.NoLazytime.New("The raft log of " + strings.Join(names, " and ") + " is on ext4 without " +
-			"lazytime, so ext4 writes its journal every few seconds, only to update file times."))
-	}
 }
 
 func (h *Health) hasFullDisk() bool {
