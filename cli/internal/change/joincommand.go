@@ -24,11 +24,12 @@ const defaultUserID = 800
 // JoinCommand returns the command that installs a further member of the running cluster with the report r. With
 // forK3s, it has --k3s even if this member lacks that setting.
 func (c *Change) JoinCommand(r *cluster.Report, token string, forK3s bool) shell.Command {
-	c.old.BootstrapExpect = 0
-	c.old.K3s = c.old.K3s || forK3s
-	c.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
+	joining := *c
+	joining.old.BootstrapExpect = 0
+	joining.old.K3s = c.old.K3s || forK3s
+	joining.old.Backup.Place = cmp.Or(server.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
 
-	flags, _ := c.nextBoardFlags()
+	flags, _ := joining.nextBoardFlags()
 	return shell.New("sh", "install.sh").With(flags...).Set("LIMPET_TOKEN", shell.Literal(token))
 }
 
