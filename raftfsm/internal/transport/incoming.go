@@ -56,10 +56,8 @@ const maxOfferTime = 5 * time.Second
 
 // offer passes a call to raft, or else refuses it.
 func (t *Transport) offer(rpc raft.RPC) {
-	select {
-	case t.rpcs <- rpc:
+	if isSent := wait.TrySend(t.rpcs, rpc); isSent {
 		return
-	default:
 	}
 	select {
 	case t.rpcs <- rpc:
