@@ -102,7 +102,7 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 			}
 		}
 		if settings.ListenURLs.AppliesTo(name) {
-			if value, err = withOwnAddresses(value, localnet.New(nil, localnet.Limit{})); err != nil {
+			if value, err = localnet.WithOwnAddresses(value, localnet.New(nil, localnet.Limit{})); err != nil {
 				return "", fmt.Errorf("--%s: %w", name, err)
 			}
 		}

@@ -93,7 +93,7 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 	for _, f := range settings.Carried(c.old) {
 		value := cmp.Or(stored[f.Name], f.Text()) // the file may have an older name of the flag
 		if f.Is(settings.ListenURLs) {
-			value = serverflags.ForNextNode(value)
+			value = localnet.ForNextNode(value)
 		}
 
 		isOn, isSwitch := f.Value.(*bool)

@@ -1,17 +1,15 @@
-package serverflags
+package localnet
 
 import (
 	"net/netip"
 	"testing"
-
-	"limpet/internal/localnet"
 )
 
 // nextNode has a public address with the default route, a LAN, and a VPN without a subnet.
 type nextNode struct{}
 
-func (nextNode) Addresses() ([]localnet.Address, error) {
-	return []localnet.Address{
+func (nextNode) Addresses() ([]Address, error) {
+	return []Address{
 		{Interface: "eth0", IP: netip.MustParseAddr("203.0.113.2"), Bits: 24},
 		{Interface: "eth1", IP: netip.MustParseAddr("10.0.0.2"), Bits: 24},
 		{Interface: "eth1", IP: netip.MustParseAddr("fd00::2"), Bits: 64},
@@ -37,7 +35,7 @@ func TestNextNodeUsesItsOwnAddress(t *testing.T) {
 		"http://192.168.1.1:1":                  refused,
 		"http://near-board1:1":                  refused,
 	} {
-		got, err := withOwnAddresses(ForNextNode(first), localnet.New(nextNode{}, localnet.Limit{}))
+		got, err := WithOwnAddresses(ForNextNode(first), New(nextNode{}, Limit{}))
 		if got != want || (err != nil) != (want == refused) {
 			t.Errorf("%s: got %q and %v, want %q", first, got, err, want)
 		}

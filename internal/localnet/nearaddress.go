@@ -1,12 +1,10 @@
-package serverflags
+package localnet
 
 import (
 	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
-
-	"limpet/internal/localnet"
 )
 
 // near marks the address of another node in a listen URL, as in https://near-10.0.0.1:2379. It stands for the address
@@ -26,8 +24,8 @@ func ForNextNode(list string) string {
 	return strings.Join(urls, ",")
 }
 
-// withOwnAddresses replaces the marked addresses in a list of listen URLs.
-func withOwnAddresses(list string, network *localnet.Network) (string, error) {
+// WithOwnAddresses replaces the marked addresses in a list of listen URLs.
+func WithOwnAddresses(list string, network *Network) (string, error) {
 	urls := strings.Split(list, ",")
 	for i, text := range urls {
 		scheme, host, isMarked := strings.Cut(text, near)
@@ -37,7 +35,7 @@ func withOwnAddresses(list string, network *localnet.Network) (string, error) {
 
 		other, _ := netip.ParseAddrPort(host) // an invalid address is in no network
 		own, _ := network.Addresses()         // without a list, none is found
-		found := slices.IndexFunc(own, func(a localnet.Address) bool {
+		found := slices.IndexFunc(own, func(a Address) bool {
 			isVPN := a.Bits == other.Addr().BitLen() && a.Interface == network.InterfaceTo(other.Addr()) // no subnet
 			return isVPN || netip.PrefixFrom(a.IP, a.Bits).Contains(other.Addr())
 		})
