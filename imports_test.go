@@ -73,6 +73,7 @@ var restrictedImports = []struct {
 }{
 	{"github.com/hashicorp/raft", []string{
 		"raftfsm", "raftfsm/internal/logdir", "raftfsm/internal/raftlog", "raftfsm/internal/transport", "server",
+		"raftfsm/internal/succession",
 	}},
 	{"github.com/hashicorp/memberlist", []string{"discovery", "internal/testbed/sim"}},
 	{"github.com/hashicorp/raft-wal", nil},
@@ -108,6 +109,8 @@ var forbiddenImports = map[string][]string{
 		"time", "math/rand", "math/rand/v2", "crypto/rand", "sync", "sync/atomic", "os", "net", "io",
 		"github.com/hashicorp/raft", "github.com/hashicorp/raft-wal",
 	},
+	"raftfsm/internal/succession": {"math/rand", "math/rand/v2", "sync", "sync/atomic", "os", "net", "io", "context"},
+
 	"v2tree": {"time", "math/rand", "math/rand/v2", "crypto/rand", "sync", "sync/atomic", "os", "net", "io", "context"},
 	"auth":   {"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "net", "io", "context"},
 }
