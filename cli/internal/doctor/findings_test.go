@@ -81,7 +81,8 @@ func await(t *testing.T, m *membertest.Member, texts ...string) finding.List {
 func wantWording(t *testing.T, findings finding.List, ids ...string) {
 	t.Helper()
 	texts := map[string]string{}
-	for _, f := range findings {
+	byMember := func(a, b finding.Finding) int { return strings.Compare(a.Member, b.Member) } // their IDs are random
+	for _, f := range slices.SortedStableFunc(slices.Values(findings), byMember) {
 		if slices.Contains(ids, f.ID) {
 			texts[f.ID] += f.Text + "\n"
 		}
