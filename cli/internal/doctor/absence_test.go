@@ -87,6 +87,12 @@ func TestMemberThatOnlyTheLeaderMissesIsNotLost(t *testing.T) {
 	sim.Run(t, func(t *testing.T, network *sim.Network) {
 		members := startIdle(t, network)
 		network.Partition([]*sim.Host{members[0].Host}, []*sim.Host{members[2].Host})
+		time.Sleep(15 * time.Second)
+		network.Heal()
+		time.Sleep(15 * time.Second)
+
+		// The first cut has moved the lead to the middle member, so a second one does not move it.
+		network.Partition([]*sim.Host{members[1].Host}, []*sim.Host{members[2].Host})
 		for _, m := range members {
 			await(t, m, append(noAdviceForALoss, "timeout")...)
 		}
