@@ -157,10 +157,14 @@ func (m *transferRound) measureUntilCurrent(ctx context.Context, returned *serve
 	}
 	defer conn.Close()
 
-	return m.measureUntil(ctx, m.ports[returned.config.host], func(ctx context.Context) bool {
+	err = m.measureUntil(ctx, m.ports[returned.config.host], func(ctx context.Context) bool {
 		got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(lastKey), Serializable: true})
 		return err == nil && got.Count == 1
 	})
+	if err != nil {
+		return err
+	}
+	return sleep(ctx, time.Second) // a member logs an installed database after it has begun to serve it
 }
 
 // prepare writes the data, gives the members' hosts their uplinks, and starts the steady writes. If it succeeds, the
