@@ -34,7 +34,7 @@ type Facts struct {
 	UsualWrite, NewestWrite time.Duration   // of the leader's log
 	QuorumTime              time.Duration   // see Voter
 	Reaches                 []raft.ServerID // see Voter
-	FillsLink               bool            // the leader has sent enough to fill a slow link while QuorumTime was measured
+	FillsLink               bool            // while QuorumTime was measured, it has sent enough to fill a slow link
 }
 
 // Voter is a possible successor.
