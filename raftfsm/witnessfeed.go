@@ -57,6 +57,7 @@ type witnessFeed struct {
 	baseSet      time.Time // when this feed last tried to set one
 	boardsStored uint64
 	boardsMoved  time.Time // when the boards last had all entries, or stored more
+	toldAway     bool      // boardsAway at the last heartbeat of run; only a heartbeat makes the witness watch its link
 }
 
 func newWitnessFeed(n *Node, id raft.ServerID, term uint64) *witnessFeed {
@@ -173,7 +174,10 @@ func (f *witnessFeed) sendNext() (sent bool, err error) {
 	last, boards := f.node.raft.LastIndex(), f.boards()
 
 	f.peer.SetMatch(f.term, max(match, commit))
-	haveChanged := f.noteBoards(boards, last)
+	f.boardsAway.Store(!boards.answer)
+	if boards.stored >= last || boards.stored > f.boardsStored {
+		f.boardsStored, f.boardsMoved = boards.stored, time.Now()
+	}
 
 	needed := time.Since(f.boardsMoved) > 2*f.tick || !boards.answer || boards.stored < commit
 	base := min(commit, boards.stored)
@@ -183,7 +187,8 @@ func (f *witnessFeed) sendNext() (sent bool, err error) {
 	switch {
 	case needed && commit > match:
 		return true, f.setBase(base)
-	case haveChanged:
+	case f.toldAway != f.boardsAway.Load():
+		f.toldAway = !f.toldAway
 		return true, f.call(link.Request{Op: link.Heartbeat})
 	case base > f.base && base >= f.log.snaps.Index.Load() && time.Since(f.baseSet) > basePause(c):
 		return true, f.setBase(base) // the term of an entry before the snapshot may not be known any more
@@ -191,14 +196,6 @@ func (f *witnessFeed) sendNext() (sent bool, err error) {
 		return true, f.sendBatch(c, commit, last)
 	}
 	return false, nil
-}
-
-// noteBoards records how far the boards have come. It reports whether they have gone away, or have returned.
-func (f *witnessFeed) noteBoards(boards boardProgress, last uint64) (haveChanged bool) {
-	if boards.stored >= last || boards.stored > f.boardsStored {
-		f.boardsStored, f.boardsMoved = boards.stored, time.Now()
-	}
-	return f.boardsAway.Swap(!boards.answer) == boards.answer
 }
 
 func basePause(c *link.Client) time.Duration {
