@@ -161,6 +161,8 @@ func (c *revisionChooser) auto() error {
 	case !c.search.HasSourceBackup || len(c.search.Errors) > 0:
 		c.notef("found no trace of an earlier restore. If there was one, this machine's clock must be correct, " +
 			"or revisions may be reused")
+	default: // scripts expect a note
+		c.notef("revisions continue above all that the backup has")
 	}
 	return nil
 }
