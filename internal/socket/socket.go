@@ -10,7 +10,6 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"unsafe"
 
@@ -32,9 +31,6 @@ type call struct {
 	n     int
 	errno syscall.Errno
 }
-
-// callOrder shows the race detector that a read follows the write of its bytes, as package syscall would.
-var callOrder atomic.Int32
 
 // New returns c as a Conn; nil unless c is a *net.TCPConn or a *net.UnixConn.
 func New(c net.Conn) *Conn {
@@ -69,8 +65,10 @@ func Wrap(c net.Conn) net.Conn {
 
 func (c *call) do(trap, fd uintptr) {
 	if invariants.Enabled {
-		callOrder.Add(1)
-		defer callOrder.Add(1)
+		// These empty calls show the race detector that a read follows the write of its bytes, also if the other end
+		// uses package net.
+		_, _ = syscall.Write(-1, nil)
+		defer func() { _, _ = syscall.Read(int(fd), nil) }()
 	}
 	for {
 		n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(c.buf))), uintptr(len(c.buf)))
