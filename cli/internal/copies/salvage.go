@@ -17,6 +17,7 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
+	"limpet/internal/member/settings"
 	"limpet/internal/plural"
 	"limpet/server"
 )
@@ -43,7 +44,7 @@ func salvage(c *cli.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
-	if node != nil && hasLostLogin(salvaged) { // the service manager would restart a member that keeps failing
+	if node != nil && mayBeOpened(node, salvaged) { // the service manager would restart a member that keeps failing
 		_, err = node.StopForRepair(c.Context, c.App.ErrWriter)
 	}
 	return errors.Join(err, printSalvaged(c, salvaged, false))
@@ -76,12 +77,14 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	if !salvaged.Changed {
 		return errors.Join(err, resume())
 	}
-	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter, hasLostLogin(salvaged)))
+	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter, mayBeOpened(node, salvaged)))
 }
 
-// hasLostLogin reads the list of losses, since a resumed salvage has nothing else.
-func hasLostLogin(s server.Salvaged) bool {
-	return strings.Contains(strings.Join(s.Losses, "\n"), finding.LoginMayBeLost)
+// mayBeOpened reads the list of losses, since a resumed salvage has nothing else. That list cannot tell whether
+// authentication was ever on. So a member that still requires certificates, as for k3s, is not kept from starting.
+func mayBeOpened(node *change.Node, s server.Salvaged) bool {
+	needsNoCertificate := len(settings.OpenClientURLs(&node.Config)) > 0
+	return needsNoCertificate && strings.Contains(strings.Join(s.Losses, "\n"), finding.LoginMayBeLost)
 }
 
 // salvageMember begins again if the user types a recovery key in place of accepting a loss.
