@@ -46,7 +46,7 @@ func (r *Report) assessDifferences() {
 		}
 	}
 	if differences := differenceText(unwarned, reachText); differences != "" && !r.servesK3s() {
-		kind := finding.SettingsDiffer.At(finding.Note).Advise("Give each node its address in --listen-client-urls.")
+		kind := finding.SettingsDiffer.At(finding.Note).Advise("Set --listen-client-urls and --advertise-client-urls.")
 		r.add(kind.New("Remote clients cannot fail over to all members, which advertise " + differences + "."))
 	}
 	if len(r.Findings) == before && len(unwarned) == len(boards) && len(boards) > 1 {
