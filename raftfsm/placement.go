@@ -35,7 +35,7 @@ func (e *elector) leadWithFastDisk() {
 			continue
 		}
 
-		f := e.factsWithReach()
+		f := e.withReach(e.facts(n.raft.CurrentTerm()))
 		if to := succession.Better(f, succession.SlowDisk); len(to) > 0 {
 			n.log.Warn("the disk of this member is slow; handing leadership to a member with a faster disk",
 				"write", f.NewestWrite, "to", string(to[0].ID), "write-there", to[0].LongestWrite)
@@ -56,14 +56,15 @@ func (e *elector) leadWithGoodLink() {
 			continue
 		}
 
-		f := e.factsWithReach()
+		f := e.facts(n.raft.CurrentTerm())
 		e.addQuorumTimes(&f)
-		to := wins.Note(succession.Better(f, succession.SlowLink))
+		f.Voters = wins.Note(succession.Better(f, succession.SlowLink))
 		if len(wins) == 0 {
 			pause = idleComparePause
 		}
 
-		if len(to) > 0 {
+		// Reach is judged by one ping, which a lossy link may delay. So it must not end a series of wins.
+		if to := succession.Better(e.withReach(f), succession.SlowLink); len(to) > 0 {
 			n.log.Warn("another member reaches a quorum much faster than this one; handing leadership to it",
 				"round-trip", f.QuorumTime, "to", string(to[0].ID), "round-trip-there", to[0].QuorumTime)
 			e.handOverFor(succession.SlowLink, to[0].ID)
@@ -92,6 +93,8 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 
 	var wg sync.WaitGroup
 	for i, v := range f.Voters {
+		f.Voters[i].Follows = true // a late heartbeat must not count: only a voter that answers gets a quorum time
+
 		// Owner: this call; ends with the answer, or with the timeout of the transport.
 		wg.Go(func() { f.Voters[i].QuorumTime = n.transport.AskQuorumTime(n.ctx, v.ID, n.logs.MedianWriteTime()) })
 	}

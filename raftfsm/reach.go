@@ -33,7 +33,7 @@ func (e *elector) leadAllVoters() {
 			reason = succession.CutLink
 		}
 		if reason == succession.CutLink || len(succession.Better(f, reason)) > 0 { // a healthy cluster makes no call
-			f = e.factsWithReach()
+			f = e.withReach(f)
 		}
 
 		if to := wins.Note(succession.Better(f, reason)); len(to) > 0 {
@@ -45,14 +45,13 @@ func (e *elector) leadAllVoters() {
 	}
 }
 
-// factsWithReach is facts, with whom this leader and its followers reach. All find that out in the same way. A
+// withReach adds to f whom this leader and its followers reach. All find that out in the same way. A
 // heartbeat would not do for the leader: its answer may wait for a disk.
-func (e *elector) factsWithReach() succession.Facts {
+func (e *elector) withReach(f succession.Facts) succession.Facts {
 	n := e.node
 	ctx, cancel := context.WithTimeout(n.ctx, 2*n.cfg.ElectionTimeout)
 	defer cancel()
 
-	f := e.facts(n.raft.CurrentTerm())
 	var wg sync.WaitGroup
 	for i, v := range f.Voters {
 		if v.Follows {
