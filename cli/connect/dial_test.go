@@ -2,12 +2,7 @@ package connect
 
 import (
 	"net"
-	"os"
 	"testing"
-	"time"
-
-	"limpet/internal/testbed/linuxtest"
-	"limpet/testtime"
 )
 
 // TestSlowAddressIsNotRefused checks that an address that does not answer at once is not reported as refused.
@@ -22,15 +17,5 @@ func TestSlowAddressIsNotRefused(t *testing.T) {
 		if why := dialError(endpoint); why != nil {
 			t.Errorf("%s: got %v, want no refusal", endpoint, why)
 		}
-	}
-}
-
-func TestAgeOfAProcess(t *testing.T) {
-	linuxtest.Need(t, "/proc")
-	if got := processAge("/proc/self"); got < 0 || got > time.Since(time.Time{}) || got >= maxStartTime && testtime.Limit() < maxStartTime {
-		t.Errorf("this process is %v old", got)
-	}
-	if _, err := os.Stat("/proc/1"); err == nil && processAge("/proc/none") != maxStartTime {
-		t.Error("a process that does not exist counts as young")
 	}
 }

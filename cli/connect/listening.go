@@ -9,12 +9,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"limpet/internal/localnet"
+	"limpet/internal/platform"
 )
 
 // NotListeningError says that an address refuses connections. It is found before etcd's client is used, which
@@ -130,33 +130,10 @@ func serverIsStarting() bool {
 		}
 		line, err := os.ReadFile(p + "/cmdline")
 		words := strings.Split(string(line), "\x00")
-		if err == nil && (len(words) > 1 && words[1] == "server" || filepath.Base(words[0]) == "etcd") && processAge(p) < maxStartTime {
+		isServer := err == nil && (len(words) > 1 && words[1] == "server" || filepath.Base(words[0]) == "etcd")
+		if age, ok := platform.ProcessAge(p); isServer && ok && age < maxStartTime {
 			return true
 		}
 	}
 	return false
-}
-
-// processAge returns how long ago a process was started, see proc(5).
-func processAge(process string) time.Duration {
-	stat, err := os.ReadFile(process + "/stat")
-	uptime, upErr := os.ReadFile("/proc/uptime")
-	if err != nil || upErr != nil {
-		return maxStartTime
-	}
-	const (
-		startField     = 19 // index of starttime, without the fields up to the name
-		ticksPerSecond = 100
-	)
-	_, behindName, _ := strings.Cut(string(stat), ") ")
-	fields := strings.Fields(behindName)
-	var up float64
-	if _, err := fmt.Sscan(string(uptime), &up); err != nil || len(fields) <= startField {
-		return maxStartTime
-	}
-	ticks, err := strconv.ParseFloat(fields[startField], 64)
-	if err != nil {
-		return maxStartTime
-	}
-	return time.Duration((up - ticks/ticksPerSecond) * float64(time.Second))
 }
