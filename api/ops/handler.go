@@ -39,7 +39,7 @@ type Who struct {
 func Handler(h *Health, report func(context.Context) any, profiles bool, who Who) http.Handler {
 	mux := probes(h)
 	mux.HandleFunc(ReportPath, requireKnown(who.Known, serveReport(report)))
-	mux.HandleFunc("/version", serveVersion)
+	mux.HandleFunc("/version", serveReport(versions))
 	mux.Handle(debugPath, restrictDebug(who.Root, debugPages(h.Metrics, profiles)))
 	return mux
 }
@@ -67,7 +67,7 @@ func Early(waits func() string, report func(context.Context) any) http.Handler {
 	}
 	mux := http.NewServeMux()
 	mux.HandleFunc(ReportPath, serveReport(report))
-	mux.HandleFunc("/version", serveVersion)
+	mux.HandleFunc("/version", serveReport(versions))
 	mux.HandleFunc("/livez", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) })
 	mux.HandleFunc("/readyz", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "[-]started failed: "+reason(), http.StatusServiceUnavailable)
@@ -100,15 +100,11 @@ func probes(h *Health) *http.ServeMux {
 	return mux
 }
 
-func serveVersion(w http.ResponseWriter, r *http.Request) {
-	if !onlyGet(w, r) {
-		return
-	}
-	body, _ := json.Marshal(struct { // strings cannot fail to marshal
+// versions returns the answer to /version.
+func versions(context.Context) any {
+	return struct {
 		Server  string `json:"etcdserver"`
 		Cluster string `json:"etcdcluster"`
 		Storage string `json:"storage"`
-	}{api.Version, api.ClusterVersion, api.ClusterVersion})
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body)
+	}{api.Version, api.ClusterVersion, api.ClusterVersion}
 }
