@@ -210,11 +210,7 @@ func (r *reverter) resultText(complete bool) string {
 }
 
 func kubectlCommand(advice revert.Advice) string {
-	command := printer.ForUser("kubectl")
-	for _, word := range advice.Command {
-		command += " " + shell.Word(word)
-	}
-	return command
+	return printer.ForUser("kubectl ") + shell.Line(advice.Command...)
 }
 
 // revertResult is what limpet revert prints as JSON.
@@ -345,8 +341,5 @@ func (r *reverter) commandLine(words []string, rev int64, flags []string) string
 	if strings.HasPrefix(key, "-") && !isFlag {
 		words = append(slices.Delete(words, 1, 2), "--", key)
 	}
-	for i := range words {
-		words[i] = shell.Word(words[i])
-	}
-	return printer.ForUser("limpet ") + strings.Join(words, " ")
+	return printer.ForUser("limpet ") + shell.Line(words...)
 }

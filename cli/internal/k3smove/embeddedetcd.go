@@ -219,10 +219,7 @@ func releaseCommands(node string) [][]string {
 // releaseScript returns the releaseCommands as a user types them.
 func releaseScript() (script string) {
 	for _, args := range releaseCommands("node/NAME") {
-		script += "\n    sudo k3s kubectl"
-		for _, arg := range args {
-			script += " " + shell.Word(arg)
-		}
+		script += "\n    sudo k3s kubectl " + shell.Line(args...)
 	}
 	return script
 }
