@@ -112,10 +112,7 @@ func runSetup(b *board) error {
 	if p.Done && len(p.Next) > 0 {
 		b.sayNext(strings.Join(p.Next, "\n"))
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, p)
-	}
-	return nil
+	return program.PrintResult(c, p, "")
 }
 
 // sayNext leaves the text to install.sh if that has more to print before it.
