@@ -11,6 +11,7 @@ import (
 
 	"limpet/cli/internal/lazy"
 	"limpet/cli/printer"
+	"limpet/internal/localnet"
 	"limpet/internal/shell"
 	"limpet/safefile"
 	"limpet/textfile"
@@ -229,10 +230,8 @@ func (l *installLine) inherits(from Server, s setting) bool {
 
 // isOtherAddress reports whether a setting has an address of the node that this machine does not have.
 func (s setting) isOtherAddress() bool {
-	address, _, _ := strings.Cut(s.inner().value, ",")
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		address = host
-	}
+	first, _, _ := strings.Cut(s.inner().value, ",")
+	address := localnet.HostOf(first)
 	ip := net.ParseIP(address)
 	return addressFlag().MatchString(s.inner().name) && ip != nil && !ip.IsUnspecified() && !isLocalHost(address)
 }
