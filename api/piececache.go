@@ -92,9 +92,7 @@ func (c *pieceCache) data(p *cachedPiece) []byte {
 // an evicted piece again. Without it, many fast clients would evict each other's pieces after every few frames. The
 // caller must call done when it has joined.
 func (c *pieceCache) awaitRoom(ctx context.Context, size int) (done func()) {
-	select {
-	case c.turn <- struct{}{}:
-	case <-ctx.Done():
+	if !wait.Send(ctx.Done(), c.turn, struct{}{}) {
 		return func() {}
 	}
 	for i := 0; i < roomChecks && !c.hasRoom(size); i++ {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/internal/finding"
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/txn"
 )
@@ -212,12 +213,10 @@ func (f *formation) serveForm(ctx context.Context, r *wrapperspb.BytesValue) (*w
 	if err := json.Unmarshal(r.Value, req); err != nil || req.Cluster == 0 {
 		return nil, status.Error(codes.InvalidArgument, "limpet: the request to form a cluster has no cluster ID")
 	}
-	select {
-	case f.formLock <- struct{}{}:
-		defer func() { <-f.formLock }()
-	case <-ctx.Done():
+	if !wait.Send(ctx.Done(), f.formLock, struct{}{}) {
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
+	defer func() { <-f.formLock }()
 	seen := f.self.Identity()
 	coordinator, _ := peer.FromContext(ctx)
 	if err := f.checkForm(ctx, req, coordinator.ID); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"limpet/internal/member/keymemory"
 	"limpet/internal/shell"
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -116,12 +117,10 @@ func (j *joinServer) logRejection(req *joinRequest, reason string) {
 // addMember adds a new member to the cluster and returns its ID and name. It adds one at a time, so
 // that no two get the same place or name.
 func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRequest) (_ *joinReply, err error) {
-	select {
-	case j.joinLock <- struct{}{}:
-		defer func() { <-j.joinLock }()
-	case <-ctx.Done():
+	if !wait.Send(ctx.Done(), j.joinLock, struct{}{}) {
 		return nil, ctx.Err()
 	}
+	defer func() { <-j.joinLock }()
 	ms := n.Membership()
 	if ms.Cluster == 0 {
 		return nil, errors.New("limpet: the cluster is still forming")

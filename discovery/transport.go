@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"limpet/internal/localnet"
+	"limpet/internal/wait"
 )
 
 const (
@@ -118,9 +119,7 @@ func (t *transport) forward() {
 				_ = conn.Close() // nothing was written
 				continue
 			}
-			select {
-			case t.streams <- s:
-			case <-t.closing:
+			if !wait.Send[net.Conn](t.closing, t.streams, s) {
 				_ = s.Close()
 			}
 		case <-t.listenersClosed:

@@ -3,6 +3,8 @@ package watch
 import (
 	"context"
 	"errors"
+
+	"limpet/internal/wait"
 )
 
 const (
@@ -79,13 +81,11 @@ func (s *Stream) awaitPermit(ctx context.Context) error {
 	if s.tryPermit() {
 		return nil
 	}
-	select {
-	case s.hub.permits <- struct{}{}:
-		s.hasPermit.Store(true)
-		return nil
-	case <-ctx.Done():
+	if !wait.Send(ctx.Done(), s.hub.permits, struct{}{}) {
 		return ctx.Err()
 	}
+	s.hasPermit.Store(true)
+	return nil
 }
 
 // Release lets other streams read events. The sender calls it when it has dropped those that Next or Read have

@@ -16,6 +16,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/crosssite"
 	"limpet/internal/httpmemory"
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
 	"limpet/watch"
@@ -176,12 +177,10 @@ func (q *request) answer(name string) (*page, error) {
 		if !httpmemory.ReserveAnswer(q.http, pageBytes) {
 			return nil, httpmemory.ErrNoMemory
 		}
-		select {
-		case q.busy <- struct{}{}:
-			defer func() { <-q.busy }()
-		case <-q.http.Context().Done():
+		if !wait.Send(q.http.Context().Done(), q.busy, struct{}{}) {
 			return nil, q.http.Context().Err()
 		}
+		defer func() { <-q.busy }()
 	}
 	return route.serve(q)
 }

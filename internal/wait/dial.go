@@ -32,9 +32,7 @@ func (d EagerDialer) DialContext(ctx context.Context, network, address string) (
 		if err != nil {
 			return err
 		}
-		select {
-		case conns <- c:
-		case <-ctx.Done():
+		if !Send(ctx.Done(), conns, c) {
 			_ = c.Close()
 			return ctx.Err()
 		}

@@ -46,6 +46,16 @@ func For[T any](done <-chan struct{}, c <-chan T) bool {
 	}
 }
 
+// Send waits until it can send v on c, for example to take a semaphore. It returns false if done is closed before.
+func Send[T any](done <-chan struct{}, c chan<- T, v T) bool {
+	select {
+	case <-done:
+		return false
+	case c <- v:
+		return true
+	}
+}
+
 // Signal wakes the goroutine that receives from c, which has room for one signal. It never blocks.
 func Signal(c chan<- struct{}) { TrySend(c, struct{}{}) }
 
