@@ -15,6 +15,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/shell"
+	"limpet/internal/wait"
 	"limpet/server"
 	"limpet/textfile"
 	"limpet/trust"
@@ -132,11 +133,9 @@ const reportInterval = 200 * time.Millisecond
 func rotate(ctx context.Context, w io.Writer, admin *server.Admin) error {
 	report, err := admin.RotateToken(ctx)
 	for err == nil && (report.Rotation == nil || !report.Rotation.Switched || len(report.RotationWaitsFor()) > 0) {
-		select {
-		case <-ctx.Done():
+		if !wait.Sleep(ctx.Done(), reportInterval) {
 			_, err := fmt.Fprintf(w, "the token is being rotated; %s\n", rotationText(report))
 			return err
-		case <-time.After(reportInterval):
 		}
 		next, askErr := admin.Report(ctx)
 		if askErr != nil && ctx.Err() == nil {

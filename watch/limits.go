@@ -66,12 +66,10 @@ var errNoPermit = errors.New("watch: no permit is free")
 // tryPermit takes a permit if one is free. It reports whether the stream has one.
 func (s *Stream) tryPermit() bool {
 	if !s.hasPermit.Load() {
-		select {
-		case s.hub.permits <- struct{}{}:
-			s.hasPermit.Store(true)
-		default:
+		if !wait.TrySend(s.hub.permits, struct{}{}) {
 			return false
 		}
+		s.hasPermit.Store(true)
 	}
 	return true
 }
