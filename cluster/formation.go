@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -190,13 +189,7 @@ func (f *formation) collectAgreement(ctx context.Context, others []*Description,
 func (f *formation) askAll(ctx context.Context, others []*Description, req formRequest) (name string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	errs := make([]error, len(others))
-	var wg sync.WaitGroup
-	for i, d := range others {
-		// Owner: this call; ends with the answer or its deadline.
-		wg.Go(func() { errs[i] = f.peers.ask(ctx, d, "Form", req, new(struct{})) })
-	}
-	wg.Wait()
+	errs := wait.All(others, func(d *Description) error { return f.peers.ask(ctx, d, "Form", req, new(struct{})) })
 	for i, err := range errs {
 		if err != nil {
 			return others[i].Name, err

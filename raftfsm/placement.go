@@ -137,20 +137,9 @@ func (e *elector) slowestOfQuorum(timeOf func(raft.ServerID) time.Duration) time
 		return 0
 	}
 
-	times := timesOf(voters, timeOf)
+	times := wait.All(voters, timeOf)
 	slices.Sort(times)
 	return times[needed-1]
-}
-
-// timesOf calls timeOf for all members at the same time.
-func timesOf(ids []raft.ServerID, timeOf func(raft.ServerID) time.Duration) []time.Duration {
-	times := make([]time.Duration, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() { times[i] = timeOf(id) }) // Owner: this call, which waits for it.
-	}
-	wg.Wait()
-	return times
 }
 
 // measureRoundTrip returns the mean time of pings to a member.

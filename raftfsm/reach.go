@@ -75,7 +75,7 @@ func (e *elector) offerReach() []raft.ServerID {
 func (e *elector) measureReach() []raft.ServerID {
 	reached := []raft.ServerID{serverID(e.node.cfg.MemberID)}
 	others := e.node.role.otherVoters()
-	for i, took := range timesOf(others, e.ping) {
+	for i, took := range wait.All(others, e.ping) {
 		if took < e.node.cfg.ElectionTimeout {
 			reached = append(reached, others[i])
 		}
