@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"limpet/internal/socket"
 )
 
 // borrower keeps the connections that other members have lent to this one. lend.go describes the protocol.
@@ -44,7 +46,7 @@ func (b *borrower) storeLent(c *conn) {
 	surplus = append(surplus, from.takeAllBut(keep-1)...)
 	from.conns <- c // it has room, since all senders hold mu
 	b.mu.Unlock()
-	closeAll(surplus)
+	socket.CloseAll(surplus)
 }
 
 // takeAllBut removes the oldest connections until at most keep are left, and returns them.
@@ -74,7 +76,7 @@ func (b *borrower) forget(id uint64) {
 	b.mu.Lock()
 	lent := b.removeLenderLocked(id)
 	b.mu.Unlock()
-	closeAll(lent)
+	socket.CloseAll(lent)
 }
 
 // lender returns a copy of what is known of member id. Its conns is nil if the member has lent nothing.

@@ -76,11 +76,5 @@ func (s *connSet) closeMatching(match func(*conn) bool) {
 	s.mu.Lock()
 	old := slices.DeleteFunc(slices.Collect(maps.Keys(s.conns)), func(c *conn) bool { return !match(c) })
 	s.mu.Unlock()
-	closeAll(old)
-}
-
-func closeAll(conns []*conn) {
-	for _, c := range conns {
-		_ = c.Close()
-	}
+	socket.CloseAll(old)
 }

@@ -15,6 +15,7 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/localnet"
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 )
 
@@ -163,9 +164,7 @@ func (p *Port) Close() error {
 		p.mu.Lock() // so that Lend and lendSpare start no goroutine after this
 		p.cancel()
 		p.mu.Unlock()
-		for _, l := range p.cfg.Listeners {
-			_ = l.Close()
-		}
+		socket.CloseAll(p.cfg.Listeners)
 		p.clients.close()
 		p.open.closeMatching(func(*conn) bool { return true })
 		p.grpc.Stop()

@@ -50,6 +50,13 @@ func New(c net.Conn) *Conn {
 	return s
 }
 
+// CloseAll closes connections or listeners that are no longer needed, so it ignores errors.
+func CloseAll[C io.Closer](all []C) {
+	for _, c := range all {
+		_ = c.Close()
+	}
+}
+
 // Wrap is like New, but keeps other connections. The writes to another machine are paced: see pace.go.
 func Wrap(c net.Conn) net.Conn {
 	wrapped := c

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"limpet/internal/socket"
 )
 
 // Listener is a TCP port or a socket file. As in etcd, one port can serve clients with TLS and without.
@@ -93,11 +95,7 @@ func setReusePort(_, _ string, c syscall.RawConn) error {
 }
 
 // CloseAll closes listeners.
-func CloseAll[L net.Listener](ls []L) {
-	for _, l := range ls {
-		_ = l.Close()
-	}
-}
+func CloseAll[L net.Listener](ls []L) { socket.CloseAll(ls) }
 
 // IsSocket reports whether a URL names a socket file.
 func IsSocket(u *url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs" }
