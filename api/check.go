@@ -80,10 +80,8 @@ func checkOps(r *pb.TxnRequest, maxOps int) error {
 	if longest > maxOps {
 		return rpctypes.ErrGRPCTooManyOps
 	}
-	for _, c := range r.GetCompare() {
-		if len(c.Key) == 0 {
-			return rpctypes.ErrGRPCEmptyKey
-		}
+	if slices.ContainsFunc(r.GetCompare(), func(c *pb.Compare) bool { return len(c.Key) == 0 }) {
+		return rpctypes.ErrGRPCEmptyKey
 	}
 	for _, ops := range [][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
 		for _, op := range ops {

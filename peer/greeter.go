@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -290,10 +291,8 @@ func (g *greeter) asTrustError(err error) error {
 
 // asSilenceError wraps err in ErrSilent if it means that the other side has closed the connection.
 func asSilenceError(err error) error {
-	for _, end := range closeErrors {
-		if errors.Is(err, end) {
-			return fmt.Errorf("%w (%w)", ErrSilent, err)
-		}
+	if slices.ContainsFunc(closeErrors, func(end error) bool { return errors.Is(err, end) }) {
+		return fmt.Errorf("%w (%w)", ErrSilent, err)
 	}
 	return err
 }

@@ -104,10 +104,8 @@ func (h *Health) read(ctx context.Context, serializable bool) error {
 }
 
 func (h *Health) noCorruption(context.Context) error {
-	for _, a := range h.Alarms() {
-		if a.Alarm == pb.AlarmType_CORRUPT {
-			return errors.New("alarm activated: CORRUPT")
-		}
+	if slices.ContainsFunc(h.Alarms(), func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_CORRUPT }) {
+		return errors.New("alarm activated: CORRUPT")
 	}
 	return nil
 }
