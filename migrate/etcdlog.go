@@ -139,23 +139,20 @@ func ignoreEOF(err error) error {
 func parseFields(b []byte) (numbers map[protowire.Number]uint64, data map[protowire.Number][]byte, err error) {
 	numbers, data = make(map[protowire.Number]uint64), make(map[protowire.Number][]byte)
 	for len(b) > 0 {
-		num, typ, n := protowire.ConsumeTag(b)
-		if n < 0 {
-			return nil, nil, protowire.ParseError(n)
+		num, typ, size := protowire.ConsumeField(b)
+		if size < 0 {
+			return nil, nil, protowire.ParseError(size)
 		}
-		b = b[n:]
-		switch {
-		case typ == protowire.VarintType:
-			numbers[num], n = protowire.ConsumeVarint(b)
-		case typ == protowire.BytesType:
-			data[num], n = protowire.ConsumeBytes(b)
-		default:
-			n = protowire.ConsumeFieldValue(num, typ, b)
+
+		// ConsumeField has checked the tag and the value.
+		_, _, tagSize := protowire.ConsumeTag(b)
+		switch typ {
+		case protowire.VarintType:
+			numbers[num], _ = protowire.ConsumeVarint(b[tagSize:])
+		case protowire.BytesType:
+			data[num], _ = protowire.ConsumeBytes(b[tagSize:])
 		}
-		if n < 0 {
-			return nil, nil, protowire.ParseError(n)
-		}
-		b = b[n:]
+		b = b[size:]
 	}
 	return numbers, data, nil
 }
