@@ -114,8 +114,8 @@ func writeBuckets(ctx context.Context, src *limpetFile, out *os.File, version st
 			return nil, 0, err
 		}
 	}
-	size, err = w.finish()
-	return read, size, err
+	err = w.commit() // it updates w.size
+	return read, w.size, err
 }
 
 // etcdEntry is a key and its value in a bucket. Neither may change until finish has returned.
@@ -301,12 +301,6 @@ func authEntries(r *auth.Rules) ([]etcdEntry, error) {
 		}
 	}
 	return entries, nil
-}
-
-// finish commits the last transaction and returns the size of the database.
-func (w *etcdWriter) finish() (size int64, err error) {
-	err = w.commit()
-	return w.size, err
 }
 
 // close closes the database, and rolls back a transaction that was not finished.
