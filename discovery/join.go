@@ -25,9 +25,7 @@ func (g *Gossip) Join(ctx context.Context, addrs []string) (reached int, err err
 	var errs []error
 	for _, addr := range addrs {
 		found, err := resolve(ctx, addr, g.bind.Port())
-		if err != nil {
-			errs = append(errs, err)
-		}
+		errs = append(errs, err)
 		targets = append(targets, found...)
 	}
 	targets = g.withoutSelf(targets)
