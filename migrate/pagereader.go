@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -38,9 +39,7 @@ func (p *pageReader) next(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.rev == 0 {
-		p.rev = resp.Header.Revision
-	}
+	p.rev = cmp.Or(p.rev, resp.Header.Revision)
 	p.done = !resp.More
 	if n := len(resp.Kvs); n > 0 {
 		p.from = string(resp.Kvs[n-1].Key) + "\x00"

@@ -2,6 +2,7 @@ package history
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -319,9 +320,7 @@ func (r *reverter) apply() error {
 	}
 	showsProgress := printer.IsTerminal(os.Stderr)
 	err = r.plan.Apply(ctx, func(rev int64, steps int) {
-		if r.undoRevision == 0 {
-			r.undoRevision = rev - 1
-		}
+		r.undoRevision = cmp.Or(r.undoRevision, rev-1)
 		r.lastRevision = rev
 		if showsProgress {
 			_, _ = fmt.Fprintf(os.Stderr, "\rwriting: %d of %s", steps, plural.Count(len(r.plan.Steps), "key"))

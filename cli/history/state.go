@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -236,9 +237,7 @@ func (m memberKeys) page(ctx context.Context, r keyRange, withValues bool) ([]*m
 	if err != nil {
 		return nil, false, err
 	}
-	if *m.rev == 0 {
-		*m.rev = resp.Header.Revision
-	}
+	*m.rev = cmp.Or(*m.rev, resp.Header.Revision)
 	return resp.Kvs, resp.More, nil
 }
 
