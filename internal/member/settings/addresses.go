@@ -34,12 +34,24 @@ func (c *Start) setAdvertised() error {
 }
 
 // AdvertisedClientURLs returns the URLs that clients get. nil means the address that gossip finds: the member
-// listens on all interfaces, and no operator has said where clients reach it.
+// listens on all interfaces, and no operator has said where clients reach it. If it listens on addresses of a network,
+// clients get these. A configuration file keeps the default in that case, as in etcd, and it would lead nowhere.
 func (c *Start) AdvertisedClientURLs() []string {
-	if _, port := c.OpenClientPort(); c.UsesGossip() && port != "" && c.IsUnset("advertise-client-urls") {
+	if !c.UsesGossip() || !c.IsUnset("advertise-client-urls") {
+		return c.AdvertiseClientURLs
+	}
+	if _, port := c.OpenClientPort(); port != "" {
 		return nil
 	}
-	return c.AdvertiseClientURLs
+
+	remote := slices.DeleteFunc(slices.Clone(c.ListenClientURLs), func(text string) bool {
+		u, err := url.Parse(text)
+		return err != nil || clientport.IsSocket(u) || IsLoopback(u.Host)
+	})
+	if len(remote) == 0 {
+		return c.AdvertiseClientURLs
+	}
+	return remote
 }
 
 // OpenClientPort returns the scheme and port of a client URL on all interfaces; both are empty if there is
