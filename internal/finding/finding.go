@@ -181,8 +181,9 @@ func OpenPort(member, url string) Finding {
 		"Every user who reaches "+url+" on "+member+" can read and change all Kubernetes data, even Secrets.")
 }
 
-// KeyIsMissing says why a copy was not used. If a salvage asks a question with this text, the command asks for the key.
-const KeyIsMissing = "it is encrypted, and its recovery key is missing (--recovery-key-file)"
+// NeedsKey ends the reason why an encrypted copy was not used. If a salvage asks a question with this text, the command
+// asks for the key.
+const NeedsKey = "(--recovery-key-file)"
 
 // LoginMayBeLost begins a loss of a salvage after which the command does not start the member.
 const LoginMayBeLost = "authentication is OFF, and it is not known whether it was on"

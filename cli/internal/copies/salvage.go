@@ -100,7 +100,7 @@ func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys)
 		Confirm: func(warning string) bool {
 			progress.clear()
 			_, _ = fmt.Fprintln(c.App.ErrWriter, warning)
-			if strings.Contains(warning, finding.KeyIsMissing) {
+			if strings.Contains(warning, finding.NeedsKey) {
 				typed, typingErr = recoverykey.AskForMissing(c)
 			}
 			return typed == nil && typingErr == nil && program.Agrees(c, "Type yes to salvage it anyway:\n")

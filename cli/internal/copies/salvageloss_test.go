@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"testing"
 
+	"limpet/archive"
 	"limpet/server/datadir"
 )
 
@@ -45,6 +46,18 @@ func TestSalvageAsksForTheKey(t *testing.T) {
 
 	c.answer("not a key")
 	c.wantError("check --salvage", "the typed recovery key")
+
+	c.answer(key)
+	c.mustRun("check --salvage")
+	c.wantValue("a", "written")
+}
+
+func TestSalvageAsksAgainAfterAWrongKey(t *testing.T) {
+	c, key := newRuinedCard(t)
+	other, _, err := archive.NewKey()
+	c.must(err)
+	t.Setenv("LIMPET_RECOVERY_KEY", other)
+	c.wantError("check --salvage", "the given recovery key is not the right one")
 
 	c.answer(key)
 	c.mustRun("check --salvage")

@@ -130,7 +130,11 @@ func (o *OwnCopies) reportErrors(where string, s sqlstore.Source) sqlstore.Sourc
 // skip reports a copy that cannot be used.
 func (o *OwnCopies) skip(where string, why error) {
 	if errors.Is(why, encryption.ErrNoKey) {
-		why = errors.New(finding.KeyIsMissing)
+		cause := "its recovery key is missing"
+		if len(o.Keys) > 0 {
+			cause = "the given recovery key is not the right one"
+		}
+		why = errors.New("it is encrypted, and " + cause + " " + finding.NeedsKey)
 	}
 	isBad := errors.Is(why, backup.ErrDamaged) || errors.Is(why, archive.ErrNotInBackup) || damage.IsReadError(why)
 	o.hasUnread = o.hasUnread || !isBad
