@@ -164,6 +164,7 @@ func (r *rejoining) switchMember(old datadir.Identity) error {
 		if err := r.awaitJoin(old); err != nil {
 			return fmt.Errorf("%w. The member keeps trying to join; to see how far it is, run: limpet status", err)
 		}
+		r.WarnOfLostAuth(ctx, r.c.App.ErrWriter)
 		text = "this member has joined cluster " + r.target.ID.String()
 		if r.Service == nil {
 			text += "; restart clients that have used it, such as k3s"

@@ -50,9 +50,12 @@ func (h *healthReader) health() *cluster.Health {
 		out.DatabaseBytes = r.store.Stats().Size
 		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())
 		out.ServesK3s = out.ServesK3s || h.cfg.K3s
-		if !r.node.Rules().Enabled() {
+		if !r.node.Rules().Enabled() && !r.waitsForAuth() {
 			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
 		}
+	}
+	if s := h.built.caughtUp(); s != nil && s.replica.waitsForAuth() {
+		out.Findings = append(out.Findings, settings.AuthLostFinding(&h.cfg.Config, finding.ThisMember))
 	}
 	if len(out.OpenURLs) > 0 {
 		out.Findings = append(out.Findings, openFinding(h.cfg, out.OpenURLs))

@@ -52,6 +52,7 @@ type appliedState struct {
 	disks          *diskspace.Monitor
 	local          *cluster.Local
 	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
+	rulesChanged   chan struct{} // holds one: authentication may have been turned on or off
 	built          *builtServices
 	damageFound    chan *sqlstore.Damage // holds one
 }
@@ -63,6 +64,7 @@ func openState(
 	a := &appliedState{
 		environment: p.environment, login: users, disks: disks, local: p.local, built: built,
 		membersChanged: make(chan struct{}, 1), damageFound: make(chan *sqlstore.Damage, 1),
+		rulesChanged: make(chan struct{}, 1),
 	}
 	began, self := time.Now(), p.dir.Identity().Member()
 	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
@@ -154,6 +156,9 @@ func (a *appliedState) onEffects(e txn.Effects) {
 	}
 	a.login.SimpleTokens.Apply(a.withoutOldTokens(e.Tokens))
 	a.metrics.Applied(e)
+	if e.Rules {
+		wait.Signal(a.rulesChanged)
+	}
 	if e.Members {
 		a.local.Wake()
 		wait.Signal(a.membersChanged)

@@ -75,10 +75,11 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	isOnPort := access == forProbes || !rt.onlyProbes
 	needsRules := access == forUsers && !ops.IsLocal(r)
 	hasRules := s != nil && wait.IsClosed(s.env.life.servingLocal)
+	hasData := s != nil && access == forUsers && r.URL.Path != ops.ReportPath // as the console has
 	switch {
 	case !isFound || !isOnPort:
 		http.NotFound(w, r)
-	case needsRules && !hasRules:
+	case needsRules && !hasRules, hasData && s.replica.waitsForAuth():
 		rt.closed.ServeHTTP(w, r)
 	case s == nil:
 		rt.early.ServeHTTP(w, r)

@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/archive"
+	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
@@ -288,7 +289,11 @@ func TestSalvageKeepsAuthenticationOn(t *testing.T) {
 	}{
 		"switch": {func(d *damagedMember) { d.change(datadir.DatabaseFile, `"enabled"`) }, "turned ON", true, false},
 		"root":   {func(d *damagedMember) { d.change(datadir.DatabaseFile, `userroot`) }, "recreated", true, true},
-		"all":    {func(d *damagedMember) { d.zeroPage(4) }, "authentication is OFF", false, false},
+		"all":    {func(d *damagedMember) { d.zeroPage(4) }, "recreated", true, true},
+		"all, of an earlier release": {func(d *damagedMember) {
+			d.zeroPage(4)
+			d.remove(authmark.FileName)
+		}, "authentication is OFF", false, false},
 	} {
 		runSimulated(t, name, func(t *testing.T) {
 			d := newDamagedMember(t, newConfig(t), nil)

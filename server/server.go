@@ -90,6 +90,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"counting the members", s.awaitOthersAfterImport}, // before awaitReady, which may begin to serve
 		{"waiting: for a leader, and to catch up with it", s.awaitReady},
 		{"taking over from the member that it replaces", s.awaitPlace},
+		{"checking that authentication is still on", s.awaitAuth},
 		{"comparing the data with the backup", s.compareWithBackup},
 		{"beginning to serve", s.serve},
 	} {

@@ -119,6 +119,9 @@ func (r *replica) newAPI() *api.Server {
 // healthRead reads a key for the health endpoints.
 func (s *services) healthRead(ctx context.Context, serializable bool) error {
 	if !serializable {
+		if s.replica.waitsForAuth() {
+			return errNotServing
+		}
 		if !wait.IsClosed(s.env.life.serving) && s.replica.dir.Identity().Imported {
 			return errImportWaits
 		}
@@ -166,6 +169,7 @@ func (s *services) runBackground(p *peering) error {
 	run(s.state.local.TrackContacts)
 	run(func(ctx context.Context) { s.state.local.AgreeOnHold(ctx, s.replica.setHoldLimit) })
 	run(s.state.local.CallWitness)
+	run(s.replica.keepAuthMark)
 	run(s.comparison.runRebuilds)
 	run(func(ctx context.Context) { s.replica.runScrub(ctx, p.tokens) })
 	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
@@ -216,6 +220,7 @@ func (s *services) serveWithoutLeader(logged bool) bool {
 	st, applied := s.replica.node.Status(), s.state.store.Applied()
 	switch {
 	case s.replica.isReplacing(), s.replica.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
+	case s.replica.waitsForAuth():
 	case applied > 0:
 		if s.serveGRPC() {
 			s.env.log.Warn("no leader: this member only serves serializable reads, "+

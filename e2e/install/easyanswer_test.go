@@ -3,6 +3,7 @@
 package install
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -53,23 +54,95 @@ func TestSalvageAsksForTheKey(t *testing.T) {
 	m.waitValue("late", "written")
 }
 
+// anonymousWrite returns a command that writes to a member without credentials, and prints the answer or the error.
+func anonymousWrite(to *Machine) string {
+	return `curl -sS -m 10 -d '{"key":"YQ=="}' http://` + to.Addr(2379) + "/v3/kv/put 2>&1 || true"
+}
+
+// checkServesNobody checks that m takes no write from the client, and returns the finding that says why.
+func (m *Machine) checkServesNobody(client *Machine) doctorFinding {
+	m.t.Helper()
+	f := m.waitFinding("auth-lost")
+	if said := client.Must(anonymousWrite(m)); strings.Contains(said, `"revision"`) {
+		m.t.Fatalf("%s has taken an anonymous write: %s", m.Name(), said)
+	}
+	return f
+}
+
+// turnAuthOn types the command of the finding auth-lost.
+func (m *Machine) turnAuthOn(command string) {
+	m.t.Helper()
+	m.answerOnTerminal(command, "Password", "new\n", "again", "new\n").MustSucceed()
+}
+
+const (
+	installOpen = "sh install.sh --listen-client-urls http://0.0.0.0:2379"
+	enableAuth  = "limpet etcdctl user add root:secret && limpet etcdctl auth enable"
+	needsUser   = "user name is empty"
+)
+
 func TestSalvageOpensNoPort(t *testing.T) {
 	t.Parallel()
 	all := newPlainBoards(t, 2)
 	m, client := all[0], all[1]
-	put := `curl -sS -d '{"key":"YQ=="}' http://` + m.Addr(2379) + "/v3/kv/put 2>&1 || true"
-	m.typeLine("sh install.sh --listen-client-urls http://0.0.0.0:2379")
-	m.Must("limpet etcdctl user add root:secret && limpet etcdctl auth enable")
+	m.typeLine(installOpen)
+	m.typeLine(m.ruinMember())
+	checkSays(t, client.Must(anonymousWrite(m)), `"revision"`) // it never had authentication
 
-	screen := m.typeLine(m.ruinMember())
-	checkSays(t, client.Must(put), "Failed to connect")
+	m.Must(enableAuth)
+	checkSays(t, m.typeLine(m.ruinMember()), "/var/lib/limpet/root-password")
+	checkSays(t, client.Must(anonymousWrite(m)), needsUser)
+	m.Must(`limpet etcdctl --user "root:$(cat /var/lib/limpet/root-password)" user add app --no-password`)
 
-	m.typeLine(printedLine(t, screen, "unix://"))
-	checkSays(t, client.Must(put), "Failed to connect")
-	m.answerOnTerminal(printedLine(t, screen, "user add"), "Password", "new\n", "again", "new\n").MustSucceed()
-	m.typeLine(printedLine(t, screen, "sudo limpet etcdctl auth enable"))
-	m.typeLine(printedLine(t, screen, "0.0.0.0"))
-	checkSays(t, client.Must(put), "user name is empty")
+	// An earlier release keeps no mark.
+	salvage := m.ruinMember()
+	m.Must("rm /var/lib/limpet/limpet.db.auth")
+	screen := m.typeLine(salvage)
+	checkSays(t, client.Must(anonymousWrite(m)), "Failed to connect")
+	m.turnAuthOn(printedLine(t, screen, "user add"))
+	checkSays(t, client.Must(anonymousWrite(m)), needsUser)
+}
+
+func TestRestoreOpensNoPort(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	first, second := all[0], all[1]
+	second.typeLine(printedLine(t, first.typeLine(installOpen), joinText))
+	first.Must("limpet snapshot save /root/early.db && " + enableAuth)
+
+	first.typeLine("sudo limpet restore /root/early.db --force")
+	checkSays(t, second.Must(anonymousWrite(first)), "Failed to connect")
+	rebootWithoutWaiting(first)
+	first.checkServesNobody(second)
+	checkSays(t, first.typeLine("sh install.sh"), "auth enable")
+	checkSays(t, second.typeLine("sudo limpet member rejoin"), "auth enable", "has joined")
+	second.checkServesNobody(first)
+
+	first.turnAuthOn(first.checkServesNobody(second).Command)
+	checkSays(t, second.Must(anonymousWrite(first)), needsUser)
+	first.waitOutput(anonymousWrite(second), needsUser)
+}
+
+func TestInstallerRestoresNoOpenMember(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	old, spare := all[0], all[1]
+	old.typeLine(installOpen)
+	key := "LIMPET_RECOVERY_KEY=" + recoveryKeyPattern.FindString(old.typeLine("sudo limpet backup enable "+backupFolder))
+	old.Must("limpet put early 1 && limpet put early 2")
+	old.waitOutput(key+" limpet get --place "+backupFolder+" early", "2")
+	old.Must(enableAuth + " && limpet etcdctl --user root:secret put late written")
+	old.waitOutput(key+" limpet get --place "+backupFolder+" late", "written")
+	old.Must("systemctl stop limpet")
+
+	screen := spare.typeLine(key + " sh install.sh --restore-from " + backupFolder + " --restore-revision 2")
+	spare.checkServesNobody(old)
+	if strings.Contains(screen, joinText) {
+		t.Error("install.sh advises to add a node, which would serve the data to everyone")
+	}
+
+	spare.typeLine(regexp.MustCompile("sudo rm [^`]*").FindString(screen))
+	old.waitOutput(anonymousWrite(spare), `"revision"`)
 }
 
 func TestNodesShareABackup(t *testing.T) {
@@ -116,6 +189,11 @@ func TestNextNodeListensOnItsOwnAddress(t *testing.T) {
 	all[2].typeLine(printedLine(t, first.typeLine("sudo limpet member add-node"), joinText))
 	first.waitFinding("survives-loss")
 	first.waitFinding("members-alike")
+
+	list := all[1].Must("limpet etcdctl member list")
+	for _, m := range all {
+		checkSays(t, list, "http://"+m.Addr(2379))
+	}
 
 	first.Must("systemctl stop limpet")
 	for _, m := range all[1:] {

@@ -166,6 +166,9 @@ const WaitsForClosedPort = "for its client port to be closed"
 // WaitsForAdmission begins the reason of a member that has found a cluster, and cannot join it yet.
 const WaitsForAdmission = "to be admitted to the cluster"
 
+// WaitsForAuth is the reason of a member with the finding AuthLost.
+const WaitsForAuth = "for authentication to be turned on again: see limpet doctor"
+
 // WaitsForForming is the reason of a member that has found all members that it expects.
 const WaitsForForming = "for the cluster to form"
 

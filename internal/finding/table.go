@@ -306,6 +306,8 @@ var (
 				Advise("Renew the certificate, and replace the file. You do not need to restart the member.")
 	CertificateUnusable = declare("certificate-unusable", Security, Warning).follows(ClockWrong).
 				Advise("Check the clock, and replace the file with a valid one. Until then, do not restart a member.")
+	AuthLost = declare("auth-lost", Security, Critical).with(LoggedByOwner).
+			Run("limpet help failed-node/authentication-was-lost")
 	MemberOpen = declare("member-open", Security, Note).with(Prominent).
 			Advise("TLS alone keeps nobody out. Give the clients certificates (limpet cert client), " +
 			"and then require them on each such node:").

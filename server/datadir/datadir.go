@@ -14,6 +14,7 @@ import (
 
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
+	"limpet/internal/member/authmark"
 	"limpet/internal/point"
 	"limpet/internal/shell"
 	"limpet/safefile"
@@ -53,7 +54,7 @@ var (
 	// operator may have put the token there, and snapshots outlive a member.
 	filesWithoutMember = []string{
 		lockFile, identityFile, tokenFile, tokenFile + replacedSuffix, damage.FileName, SnapshotsFolder, StagedFolder,
-		EventsFile, ConsoleCertFile,
+		EventsFile, ConsoleCertFile, authmark.FileName,
 	}
 	// filesOfMember has patterns for the other files.
 	filesOfMember = []string{

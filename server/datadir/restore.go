@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"limpet/internal/member/authmark"
 	"limpet/internal/point"
 	"limpet/safefile"
 )
@@ -108,7 +109,9 @@ func UnfinishedBytes(path string) (n int64) {
 func unfinishedFiles(dir string) (paths []string) {
 	entries, _ := os.ReadDir(dir) // the directory may be missing
 	for _, e := range entries {
-		if name := e.Name(); strings.HasPrefix(name, DatabaseFile) || name == restoredFile || name == raftFolder {
+		name := e.Name()
+		isOfDatabase := strings.HasPrefix(name, DatabaseFile) && name != authmark.FileName
+		if isOfDatabase || name == restoredFile || name == raftFolder {
 			paths = append(paths, filepath.Join(dir, name))
 		}
 	}

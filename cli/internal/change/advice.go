@@ -137,7 +137,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	token, _, _ := strings.Cut(string(text), "\n")
 	// A brief output ends with the command to type next. For a founder, that is the one for the next node.
 	ofK3s, _ := os.ReadFile(installer("K3S_NEXT")) // only a brief limpet k3s setup writes it
-	mayGrow := token != "" && !c.hasFailedToJoin(r)
+	mayGrow := token != "" && !c.hasFailedToJoin(r) && r.Waiting != finding.WaitsForAuth // a new node would be open
 	needsFounders := c.old.BootstrapExpect > 1 && c.waitsToJoin(r) && r.Waiting != finding.WaitsForForming
 	if needsFounders {
 		c.info("In a firewall, %s. If only 2380 is open, add --join %s on the other nodes.",

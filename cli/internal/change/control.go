@@ -17,6 +17,7 @@ import (
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/finding"
 	"limpet/server"
 )
 
@@ -167,6 +168,8 @@ func (s *Service) awaitStart(
 			return "", fmt.Errorf("%s did not become ready: %w", s.Name, context.Cause(ctx))
 		case err != nil:
 			return "", fmt.Errorf("%s failed to start: %w", s.Name, err)
+		case waiting == finding.WaitsForAuth: // only an operator can end that
+			return waiting, nil
 		case written >= minWorkBytes || readPolls >= minReadPolls:
 			since, workedAt = time.Now(), time.Now()
 			total += read + written
@@ -253,8 +256,16 @@ func failureIn(log string) error {
 func report(ctx context.Context, dir string) *cluster.Report {
 	ctx, cancel := context.WithTimeout(ctx, shortWait)
 	defer cancel()
-	r, _ := server.AdminOf(dir).Report(ctx)
-	return cmp.Or(r, new(cluster.Report))
+	r, err := server.AdminOf(dir).Report(ctx)
+	if err != nil {
+		return new(cluster.Report)
+	}
+
+	hasLostAuth := func(f finding.Finding) bool { return finding.AuthLost.Matches(f) && f.Level == finding.Critical }
+	if slices.ContainsFunc(r.Findings, hasLostAuth) { // about another member, it is a warning
+		r.Waiting = finding.WaitsForAuth
+	}
+	return r
 }
 
 func serves(ctx context.Context, dir string) bool {

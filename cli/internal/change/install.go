@@ -54,6 +54,7 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 			return true, err
 		}
 		c.warnOfWaiting(r)
+		c.Node().WarnOfLostAuth(ctx, c.warnings)
 		c.warnOfDifferences(r)
 		c.warnOfMachine(ctx)
 		c.warnIfApart(ctx, func() *cluster.Report { return report(ctx, c.dataDir()) })

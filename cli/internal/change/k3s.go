@@ -25,7 +25,7 @@ func K3sStartTime(dataDir string) time.Duration {
 }
 
 // WithoutK3s calls replaceData. If k3s runs, it is stopped meanwhile, since its controllers remember the old data. It
-// is started again also after a failure, unless the member stays stopped on purpose.
+// is started again also after a failure, unless the new data has lost authentication.
 func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() error) (err error) {
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w. Nothing was changed", context.Cause(ctx))
@@ -33,7 +33,7 @@ func (n *Node) WithoutK3s(ctx context.Context, w io.Writer, replaceData func() e
 	ctx = context.WithoutCancel(ctx)
 	if IsRunning(ctx, "k3s") {
 		defer func() {
-			if n.staysStopped {
+			if n.hasLostAuth {
 				_, _ = fmt.Fprintln(w, "Afterwards, start k3s:\n    sudo", shell.Line(command("k3s", "start")...))
 				return
 			}

@@ -28,7 +28,7 @@ type Node struct {
 	Config  server.Config
 	Service *Service // nil: the member is started by hand
 
-	staysStopped bool // set by StartUnlessOpened
+	hasLostAuth bool // the member serves no clients, and the user has been told
 }
 
 // InstalledFile returns the configuration file of the installed member. It may not exist.

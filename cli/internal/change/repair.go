@@ -5,10 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"slices"
 
+	"limpet/internal/finding"
+	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/shell"
+	"limpet/server/datadir"
+	"limpet/sqlstore"
 )
 
 // StopForRepair stops the member. If its data is not replaced after all, the caller must call resume, which starts the
@@ -45,39 +50,44 @@ func (n *Node) MembersWithLeader(ctx context.Context) int {
 }
 
 // StartRepaired calls StartUnlessOpened, and restarts k3s around that. A signal does not interrupt it.
-func (n *Node) StartRepaired(ctx context.Context, w io.Writer, hasLostLogin bool) error {
+func (n *Node) StartRepaired(ctx context.Context, w io.Writer) error {
 	ctx = context.WithoutCancel(ctx)
-	return n.WithoutK3s(ctx, w, func() error { return n.StartUnlessOpened(ctx, w, hasLostLogin) })
+	return n.WithoutK3s(ctx, w, func() error { return n.StartUnlessOpened(ctx, w) })
 }
 
-const staysStoppedText = `limpet stays stopped until the next boot: authentication is off in the new data, so every
-client could read and change all keys. To turn it on while the client port is closed, run:
-    %s
-    sudo limpet etcdctl user add root
-    sudo limpet etcdctl auth enable
-    %s
-Then add the other users; see limpet help security/users.
-If authentication was never on, or to start anyway:
-    sudo %s
-`
-
-// StartUnlessOpened starts the member on its new data. hasLostLogin means that authentication is off in that data, and
-// may have been on before. The member then stays stopped. That is not an error, since the data was replaced as asked.
-func (n *Node) StartUnlessOpened(ctx context.Context, w io.Writer, hasLostLogin bool) error {
-	if !hasLostLogin {
-		_, _ = fmt.Fprintln(w, "starting limpet")
-		return n.Service.Restart(ctx)
+// StartUnlessOpened starts the member on its new data, unless that has lost authentication. That is not an error, since
+// the data was replaced as asked. If something else starts such a member, it serves no clients: see package authmark.
+func (n *Node) StartUnlessOpened(ctx context.Context, w io.Writer) error {
+	wasClosed := authmark.Read(n.Config.DataDir).State == authmark.On && settings.HasClientPort(&n.Config)
+	if wasClosed && !n.HasAuth(ctx) {
+		n.explainLostAuth(w)
+		_, _ = fmt.Fprintln(w, "limpet stays stopped")
+		return nil
 	}
 
-	n.staysStopped = true
-	closing := shell.New("sudo", "limpet", "config", "set", "--file", n.Service.Config, "--restart")
-	opening := closing
-	for _, f := range settings.FlagsOf(&n.Config) {
-		if f.Is(settings.ListenURLs) && f.Text() != "" {
-			closing = closing.With("--"+f.Name, "unix:///run/"+n.Service.Name+"/"+f.Name)
-			opening = opening.With("--"+f.Name, f.Text())
-		}
+	_, _ = fmt.Fprintln(w, "starting limpet")
+	return n.Service.Restart(ctx)
+}
+
+// HasAuth reports whether authentication is known to be on in the database of the stopped member.
+func (n *Node) HasAuth(ctx context.Context) bool {
+	return authmark.IsOnIn(ctx, sqlstore.FileSource(filepath.Join(n.Config.DataDir, datadir.DatabaseFile)))
+}
+
+// WarnOfLostAuth says how to go on, if the running member waits for authentication.
+func (n *Node) WarnOfLostAuth(ctx context.Context, w io.Writer) {
+	if report(ctx, n.Config.DataDir).Waiting == finding.WaitsForAuth {
+		n.explainLostAuth(w)
 	}
-	_, _ = fmt.Fprintf(w, staysStoppedText, closing, opening, n.Service.Command("start"))
-	return nil
+}
+
+func (n *Node) explainLostAuth(w io.Writer) {
+	n.hasLostAuth = true
+
+	cfg := n.Config
+	if n.Service != nil {
+		cfg.Service = settings.Service{Name: n.Service.Name, OpenRC: n.Service.isOpenRC}
+	}
+	f := settings.AuthLostFinding(&cfg, "this member")
+	_, _ = fmt.Fprintf(w, "%s\n%s\n    %s\n", f.Text, f.Remedy, shell.WithSudo(f.Command))
 }

@@ -2,7 +2,12 @@ package copies
 
 import (
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+
+	"limpet/internal/member/authmark"
+	"limpet/server/datadir"
 )
 
 // newCardWithLogin has authentication on, and a snapshot from before its first user.
@@ -23,23 +28,61 @@ func newCardWithLogin(t *testing.T) *card {
 	return c
 }
 
-func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
-	c := newCardWithLogin(t)
-	out := c.mustRun("restore --yes latest")
-	c.wantServiceLog("stop k3s", "stop kitchen")
-	wantTexts(t, out, "auth enable", "systemctl start kitchen", "systemctl start k3s")
+// dropMark makes the member one that only an earlier release has run.
+func (c *card) dropMark() { c.must(os.Remove(filepath.Join(c.dataDir(), authmark.FileName))) }
 
-	c.mustRun("restore --yes latest") // now the member was open before
-	c.wantServiceLog("start kitchen")
+func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
+	for name, prepare := range map[string]func(*card){
+		"whole database":      func(*card) {},
+		"unreadable database": (*card).ruin,
+		"earlier release":     (*card).dropMark,
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCardWithLogin(t)
+			prepare(c)
+			out := c.mustRun("restore --yes latest")
+			c.wantServiceLog("stop k3s", "stop kitchen")
+			wantTexts(t, out, "auth enable", "systemctl start kitchen", "systemctl start k3s")
+
+			wantTexts(t, c.mustRun("restore --yes latest"), "limpet stays stopped")
+			c.wantServiceLog()
+
+			c.dropMark()
+			c.mustRun("restore --yes latest")
+			c.wantServiceLog("start kitchen")
+		})
+	}
 }
 
-func TestSalvageWithoutTheUsersStartsNothing(t *testing.T) {
-	c := newCardWithLogin(t)
-	c.ruin()
-	c.must(os.RemoveAll(c.place))
-	c.answer("yes\nyes")
+func TestSalvageWithoutTheUsers(t *testing.T) {
+	salvage := func(c *card) string {
+		c.ruin()
+		c.must(os.RemoveAll(c.place))
+		c.answer("yes\nyes")
+		return c.mustRun("check --salvage")
+	}
 
-	out := c.mustRun("check --salvage")
-	c.wantServiceLog("stop kitchen", "stop k3s")
-	wantTexts(t, out, "auth enable", "systemctl start kitchen")
+	t.Run("authentication was on", func(t *testing.T) {
+		c := newCardWithLogin(t)
+		wantTexts(t, salvage(c), "turned ON", datadir.RootPasswordFile)
+		c.wantServiceLog("stop kitchen", "stop k3s", "start kitchen", "start k3s")
+	})
+
+	t.Run("authentication was never on", func(t *testing.T) {
+		c := newCard(t)
+		c.configure("berlin")
+		c.backUp("a", "written")
+		c.install()
+		if out := salvage(c); strings.Contains(out, "authentication") {
+			t.Errorf("the salvage speaks of authentication:\n%s", out)
+		}
+		c.wantServiceLog("stop kitchen", "stop k3s", "start kitchen", "start k3s")
+	})
+
+	t.Run("earlier release", func(t *testing.T) {
+		c := newCardWithLogin(t)
+		c.dropMark()
+		wantTexts(t, salvage(c), "auth enable", "systemctl start kitchen")
+		c.wantServiceLog("stop kitchen", "stop k3s")
+	})
 }

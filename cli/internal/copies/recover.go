@@ -97,7 +97,7 @@ func recoverNode(c *cli.Context, node *change.Node, version string) error {
 	}
 
 	_, _ = fmt.Fprintln(w, done.text)
-	if err := node.StartRepaired(c.Context, c.App.ErrWriter, false); err != nil {
+	if err := node.StartRepaired(c.Context, c.App.ErrWriter); err != nil {
 		return err
 	}
 	return done.printNextSteps(w, node.Config.K3s)

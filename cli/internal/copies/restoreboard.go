@@ -12,17 +12,16 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"limpet/auth"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
+	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/site"
 	"limpet/server"
 	"limpet/server/datadir"
-	"limpet/sqlstore"
 )
 
 // isRoot is a variable for tests.
@@ -119,28 +118,19 @@ func (b *board) makeMember(
 
 // switchData also starts the service after a failure, with the data that the directory has then.
 func (b *board) switchData(ctx context.Context, w io.Writer) error {
-	if err := b.Service.Stop(ctx); err != nil {
+	dir := b.Config.DataDir
+	err := b.Service.Stop(ctx)
+	if err == nil && authmark.Read(dir).State == authmark.Unknown && b.HasAuth(ctx) { // as after an upgrade
+		err = authmark.Mark{State: authmark.On}.Save(dir)
+	}
+	if err != nil {
 		return errors.Join(err, b.Service.Restart(ctx))
 	}
 
-	database := filepath.Join(b.Config.DataDir, datadir.DatabaseFile)
-	hadLogin := requiresLogin(ctx, database)
-	folder, err := datadir.UseStaged(b.Config.DataDir)
+	folder, err := datadir.UseStaged(dir)
 	if err == nil {
 		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it once everything works\n", folder)
 		err = k3s.Installed().WriteKeys(b.k3sKeys)
 	}
-	return errors.Join(err, b.StartUnlessOpened(ctx, w, hadLogin && !requiresLogin(ctx, database)))
-}
-
-// requiresLogin reports whether authentication is known to be on in a database, which may be damaged or missing.
-func requiresLogin(ctx context.Context, database string) bool {
-	rules := auth.NewRules()
-	_ = sqlstore.FileSource(database).Records(ctx, func(r sqlstore.Record) error {
-		if r.Kind != auth.RecordAuth {
-			return nil
-		}
-		return rules.Load(r.Kind, r.Name, r.Data)
-	})
-	return rules.Enabled()
+	return errors.Join(err, b.StartUnlessOpened(ctx, w))
 }

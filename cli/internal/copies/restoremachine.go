@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"limpet/archive"
 	"limpet/cli/cmdline"
@@ -11,7 +12,10 @@ import (
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/member/authmark"
+	"limpet/safefile"
 	"limpet/server"
+	"limpet/sqlstore"
 )
 
 // machineRestore rebuilds a member with its settings, keys and files. It is the job of --config-file, which install.sh
@@ -61,6 +65,9 @@ func (r machineRestore) run() error {
 	if r.old != nil {
 		d.BackupValues = r.old.BackupValues
 	}
+	if err := r.markLostAuth(d); err != nil {
+		return err
+	}
 	if err := r.fillDirectory(d); err != nil {
 		return err
 	}
@@ -69,6 +76,28 @@ func (r machineRestore) run() error {
 	r.result.OldBackup = nil
 	setup.WarnOfMemberSettings(r.c, r.config.file) // the settings are the newest, but k3s's files may be older
 	return r.printResult()
+}
+
+// markLostAuth keeps the member from serving an earlier state without authentication, if the newest one has it. The
+// restored settings are the newest, and so have the ports that relied on it. The check reads all changes since the
+// backup's last full copy, so it is left out for a member that requires certificates, as for k3s.
+func (r machineRestore) markLostAuth(d *builtDatabase) error {
+	ctx, dir := r.c.Context, r.cfg.DataDir
+	if r.target == (archive.Target{}) || r.config.doc.Value("client-cert-auth") == "true" {
+		return nil
+	}
+	r.line.Progress = nil // its line is gone
+	if authmark.IsOnIn(ctx, sqlstore.FileSource(d.Database)) || !authmark.IsOnIn(ctx, r.line.Source()) {
+		return nil
+	}
+
+	if err := r.written.beforeWrite(filepath.Join(dir, authmark.FileName)); err != nil {
+		return err
+	}
+	if err := safefile.MakeDirs(dir, 0o700); err != nil {
+		return err
+	}
+	return authmark.Mark{State: authmark.On}.Save(dir)
 }
 
 // mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.

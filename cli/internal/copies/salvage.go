@@ -17,6 +17,7 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
+	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/plural"
 	"limpet/server"
@@ -77,11 +78,18 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	if !salvaged.Changed {
 		return errors.Join(err, resume())
 	}
-	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter, mayBeOpened(node, salvaged)))
+
+	if mayBeOpened(node, salvaged) {
+		if markErr := (authmark.Mark{State: authmark.On}).Save(node.Config.DataDir); markErr != nil {
+			return errors.Join(err, markErr)
+		}
+	}
+	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
 }
 
-// mayBeOpened reads the list of losses, since a resumed salvage has nothing else. That list cannot tell whether
-// authentication was ever on. So a member that still requires certificates, as for k3s, is not kept from starting.
+// mayBeOpened is for a member without an authmark.Mark, whose salvage cannot tell whether authentication was ever on.
+// It reads the list of losses, since a resumed salvage has nothing else. On such weak evidence, a member that still
+// requires certificates, as for k3s, is not kept from starting.
 func mayBeOpened(node *change.Node, s server.Salvaged) bool {
 	needsNoCertificate := len(settings.OpenClientURLs(&node.Config)) > 0
 	return needsNoCertificate && strings.Contains(strings.Join(s.Losses, "\n"), finding.LoginMayBeLost)

@@ -75,6 +75,9 @@ func (r *Report) assessHealth(name string, h *Health) {
 	h.Findings = nil
 	for _, f := range own {
 		f.Member = name
+		if finding.AuthLost.Matches(f) && name != r.Name { // this member serves, or has the finding itself
+			f.Level = finding.Warning
+		}
 		r.add(f)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/damage"
 	"limpet/internal/encryption"
+	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/internal/plural"
@@ -177,7 +178,7 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 	}
 	built, err := salvage.Build(ctx, salvage.Input{
 		Database: db, LogDir: datadir.RaftLogOf(s.dir.Path(), id), Copies: s.wholeCopies(ctx, copies),
-		Path: database, Owner: id.Member(),
+		Auth: authmark.Read(s.dir.Path()).State, Path: database, Owner: id.Member(),
 	})
 	if err != nil {
 		return err

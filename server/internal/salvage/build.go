@@ -7,6 +7,7 @@ import (
 	"iter"
 	"os"
 
+	"limpet/internal/member/authmark"
 	"limpet/sqlstore"
 )
 
@@ -21,6 +22,7 @@ type Copy struct {
 type Input struct {
 	Database *sqlstore.Remains
 	LogDir   string
+	Auth     authmark.State // as the member has last noted it
 	// Copies has the copies of the same cluster, in the order in which they are tried. Each is used only until the
 	// next one is requested.
 	Copies iter.Seq[Copy]

@@ -9,6 +9,7 @@ import (
 
 	"limpet/auth"
 	"limpet/internal/finding"
+	"limpet/internal/member/authmark"
 	"limpet/login"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
@@ -17,15 +18,17 @@ import (
 
 // loginGuard keeps a salvage from turning authentication off, and from locking root out.
 type loginGuard struct {
-	wasOn   bool // by the newest sign in the database and the log
+	wasOn   bool // by the newest sign in the database, the mark and the log
 	hasSign bool // there was one
+	// wasOff: the mark says so. It may be outdated after a rollback, so each sign of users counts more.
+	wasOff bool
 	// lacksRecords: the rules may be incomplete.
 	lacksRecords bool
 	// hasLostRecords: the database is incomplete, so the rules may be from a copy that is older than the users.
 	hasLostRecords bool
 }
 
-func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses) *loginGuard {
+func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses, mark authmark.State) *loginGuard {
 	g := &loginGuard{lacksRecords: base.LacksRecords, hasLostRecords: base.LacksRecords || db.Losses().LacksRecords}
 	isSwitch := func(r sqlstore.Record) bool { return r.Kind == auth.RecordAuth }
 	records, losses := db.Records(), db.Losses()
@@ -35,6 +38,9 @@ func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses) *loginGuard {
 	if rules := auth.NewRules(); i >= 0 && rules.Load(auth.RecordAuth, "", records[i].Data) == nil {
 		g.wasOn, g.hasSign = rules.Enabled(), !mayBeOld
 	}
+
+	g.wasOn = g.wasOn || mark == authmark.On
+	g.wasOff = mark == authmark.Off
 	return g
 }
 
@@ -63,7 +69,10 @@ func (g *loginGuard) secure(
 	}
 	mayHaveBeenOn := g.wasOn || g.lacksRecords && !g.hasSign && len(rules.Users()) > 0
 	if !rules.Enabled() && !mayHaveBeenOn {
-		if !g.hasSign && g.hasLostRecords || report.LostEntries != nil && rules.User(auth.Root) != nil {
+		isSwitchLost := !g.hasSign && g.hasLostRecords
+		mayBeInLostEntry := report.LostEntries != nil && rules.User(auth.Root) != nil
+		isInDoubt := isSwitchLost || mayBeInLostEntry
+		if isInDoubt && !g.wasOff {
 			report.addf(finding.LoginMayBeLost + ": if it was, add the users and run limpet etcdctl auth enable")
 		}
 		return "", nil

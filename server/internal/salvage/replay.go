@@ -89,7 +89,7 @@ func (r *replay) complete(ctx context.Context, losses sqlstore.Losses) (result *
 	if err != nil {
 		return nil, err
 	}
-	login := newLoginGuard(r.Database, losses)
+	login := newLoginGuard(r.Database, losses, r.Auth)
 	if err := r.applyLog(ctx, login); err != nil {
 		return nil, err
 	}

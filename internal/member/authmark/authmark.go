@@ -1,0 +1,71 @@
+// Package authmark answers: was authentication on before a member's data was replaced or destroyed?
+//
+// The switch is part of the replicated data, so a restore, a salvage or a rejoin may turn it off. A member therefore
+// keeps a copy in a small file, which these jobs leave in place.
+//
+// Invariant: a member serves no client port while its mark says On for another cluster, and its own data says off.
+// Only a root user can turn authentication off within one cluster, so the mark then follows the data. An operator who
+// deletes the file accepts the open member.
+package authmark
+
+import (
+	"context"
+	"encoding/json"
+	"path/filepath"
+
+	"limpet/auth"
+	"limpet/internal/damage"
+	"limpet/safefile"
+	"limpet/sqlstore"
+)
+
+// FileName is the mark's file in the data directory. Releases up to v0.8.0 do not update it. By its prefix, they erase
+// it with the member, and move it aside in a restore.
+const FileName = "limpet.db.auth"
+
+// State is the position of the switch.
+type State string
+
+// The states.
+const (
+	Unknown State = "" // the file is missing or damaged
+	Off     State = "off"
+	On      State = "on"
+)
+
+// Mark is the content of the file, as sealed JSON.
+type Mark struct {
+	State State `json:"authentication"`
+	// Cluster is the ID of the cluster in which authentication was on. A job that writes the mark leaves it empty.
+	Cluster string `json:"cluster_id,omitempty"`
+}
+
+// Read returns the mark of a data directory.
+func Read(dir string) (m Mark) {
+	if damage.ReadSealed(filepath.Join(dir, FileName), &m) != nil {
+		return Mark{}
+	}
+	return m
+}
+
+// Save replaces the mark of a data directory. If root calls it, the directory's owner gets the file.
+func (m Mark) Save(dir string) error {
+	owner, err := safefile.OwnerOf(dir)
+	if err != nil {
+		return err
+	}
+	object, _ := json.MarshalIndent(m, "", "  ") // it has only strings
+	return safefile.WriteFor(filepath.Join(dir, FileName), damage.Seal(object), 0o600, owner)
+}
+
+// IsOnIn reports whether authentication is known to be on in a database or a backup, which may be damaged or missing.
+func IsOnIn(ctx context.Context, source sqlstore.Source) bool {
+	rules := auth.NewRules()
+	_ = source.Records(ctx, func(r sqlstore.Record) error {
+		if r.Kind != auth.RecordAuth {
+			return nil
+		}
+		return rules.Load(r.Kind, r.Name, r.Data)
+	})
+	return rules.Enabled()
+}
