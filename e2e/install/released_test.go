@@ -76,3 +76,39 @@ func TestReleasedInstaller(t *testing.T) {
 	m.Start("install", "sh /root/here/install.sh --max-txn-ops 200").MustSucceed()
 	m.checkRunning("limpet", older)
 }
+
+// TestRollback follows upgrade.md back to each release that needs no restore.
+func TestRollback(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	before := m.Must("ls -A /var/lib")
+
+	for _, commit := range []string{"e73e65a4", "3171d162", "c7d293bd", "4de6dff0"} {
+		path, err := programs.Released(t.Context(), commit)
+		if err != nil {
+			t.Fatal(err)
+		}
+		program, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m.Write("/root/here/limpet-previous", string(program), 0o755)
+		m.typeLine("sh install.sh")
+		m.Must("limpet put a " + commit)
+
+		m.typeLine("sudo install -m 755 limpet-previous /usr/local/bin/limpet")
+		screen := m.typeLine("sudo limpet config set --restart")
+		checkSays(t, screen, "limpet is ready")
+		for line := range strings.Lines(screen) {
+			if strings.Contains(line, "warning") && !strings.Contains(line, "drops the line") {
+				t.Errorf("%s: upgrade.md does not explain %q", commit, line)
+			}
+		}
+		m.waitValue("a", commit)
+
+		m.Must("limpet-uninstall.sh --force --delete-snapshots")
+		if left := diffLines(before, m.Must("ls -A /var/lib")); len(left) > 0 {
+			t.Errorf("the uninstallation by %s has left %q", commit, left)
+		}
+	}
+}
