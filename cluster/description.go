@@ -18,6 +18,7 @@ import (
 	"limpet/internal/localnet"
 	"limpet/internal/othertoken"
 	"limpet/internal/site"
+	"limpet/internal/wait"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/txn"
@@ -265,24 +266,20 @@ func (c *peerClient) askDescriptions(
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	selfID := c.self.Identity().Member
-	results := make(chan *Description, len(ms.Members))
-	for _, m := range ms.Members {
-		// Owner: this call; ends with ctx.
-		go func() {
-			switch {
-			case m.ID == selfID:
-				results <- c.describeSelf(ctx, request)
-			case m.Witness:
-				results <- c.witnesses.describe(ctx, m.ID)
-			default:
-				d, _ := c.askDescription(ctx, m.ID, request)
-				results <- d
-			}
-		}()
-	}
+	results := wait.All(ms.Members, func(m *txn.Member) *Description {
+		switch {
+		case m.ID == selfID:
+			return c.describeSelf(ctx, request)
+		case m.Witness:
+			return c.witnesses.describe(ctx, m.ID)
+		}
+		d, _ := c.askDescription(ctx, m.ID, request)
+		return d
+	})
+
 	answers := make(map[uint64]*Description)
-	for range ms.Members {
-		if d := <-results; d != nil {
+	for _, d := range results {
+		if d != nil {
 			answers[d.ID] = d
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -179,12 +178,10 @@ func (c *peerClient) unreachable(ctx context.Context, id uint64) bool {
 func (c *peerClient) callKnownMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, aliveTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, addr := range c.self.cfg.Roster.Addresses(c.self.Identity().Member) {
-		// Owner: this call; ends with the answer or its deadline.
-		wg.Go(func() { _, _ = c.port.Greet(ctx, addr) })
-	}
-	wg.Wait()
+	wait.All(c.self.cfg.Roster.Addresses(c.self.Identity().Member), func(addr string) error {
+		_, err := c.port.Greet(ctx, addr)
+		return err
+	})
 }
 
 // target is a process to ask: the one with an ID, or whichever is at an address.

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -207,23 +206,21 @@ func askViews(ctx context.Context, local *cluster.Local, r *cluster.Report) map[
 func askBoards[T any](ctx context.Context, local *cluster.Local, ids []string, method string) map[string]*T {
 	ctx, cancel := context.WithTimeout(ctx, notify.AskTimeout)
 	defer cancel()
-	var (
-		wg      sync.WaitGroup
-		mu      sync.Mutex // guards results
-		results = make(map[string]*T)
-	)
-	for _, id := range ids {
-		// Owner: this call; ends with the answer or its deadline.
-		wg.Go(func() {
-			answer, result := new(wrapperspb.BytesValue), new(T)
-			err := local.Call(ctx, datadir.ParseID(id), method, wrapperspb.Bytes(nil), answer)
-			if err == nil && json.Unmarshal(answer.Value, result) == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				results[id] = result
-			}
-		})
+
+	answers := wait.All(ids, func(id string) *T {
+		answer, result := new(wrapperspb.BytesValue), new(T)
+		err := local.Call(ctx, datadir.ParseID(id), method, wrapperspb.Bytes(nil), answer)
+		if err != nil || json.Unmarshal(answer.Value, result) != nil {
+			return nil
+		}
+		return result
+	})
+
+	byID := make(map[string]*T)
+	for i, answer := range answers {
+		if answer != nil {
+			byID[ids[i]] = answer
+		}
 	}
-	wg.Wait()
-	return results
+	return byID
 }
