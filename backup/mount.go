@@ -24,8 +24,7 @@ func onMount[T any](ctx context.Context, root string, do func() (T, error)) (non
 	calls := stored.(chan struct{})
 	var result T
 	done := make(chan error, 1)
-	select {
-	case calls <- struct{}{}:
+	if wait.Send(ctx.Done(), calls, struct{}{}) {
 		// Owner: the file system; ends with its answer.
 		go func() {
 			var err error
@@ -33,7 +32,6 @@ func onMount[T any](ctx context.Context, root string, do func() (T, error)) (non
 			<-calls
 			done <- err
 		}()
-	case <-ctx.Done():
 	}
 	select {
 	case err := <-done:

@@ -11,6 +11,7 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/site"
+	"limpet/internal/wait"
 	"limpet/peer"
 )
 
@@ -60,12 +61,9 @@ func (b *bootstrapper) enter(ctx context.Context) (*Start, error) {
 			b.self.setWaiting("")
 			return start, err
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.SleepOrWake(ctx.Done(), b.self.wake, retryPause) {
 			return nil, fmt.Errorf("stopped before the member had joined a cluster (it was waiting %s)",
 				b.self.WaitingFor())
-		case <-b.self.wake:
-		case <-time.After(retryPause):
 		}
 	}
 }

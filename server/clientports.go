@@ -11,6 +11,7 @@ import (
 	"limpet/cluster"
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
+	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/wire"
 )
@@ -128,10 +129,8 @@ func (p *clientPorts) serveEarlyHTTP2() {
 	// Owner: lifecycle; both end when early has stopped. Serve fails only if the port is closed.
 	p.life.wg.Go(func() { _ = early.Serve(p.grpcPort.Early) })
 	p.life.wg.Go(func() {
-		select {
-		case <-p.life.servingLocal:
+		if wait.For(p.life.stopping, p.life.servingLocal) {
 			early.GracefulStop()
-		case <-p.life.stopping:
 		}
 	})
 }

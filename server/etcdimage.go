@@ -11,6 +11,7 @@ import (
 	"limpet/api"
 	"limpet/backup"
 	"limpet/internal/member/settings"
+	"limpet/internal/wait"
 	"limpet/migrate"
 )
 
@@ -27,9 +28,7 @@ func (r *replica) newEtcdImage() func(context.Context, func(int64) error, io.Wri
 	}
 	converting := make(chan struct{}, 1)
 	return func(ctx context.Context, size func(int64) error, w io.Writer) error {
-		select {
-		case converting <- struct{}{}:
-		case <-ctx.Done():
+		if !wait.Send(ctx.Done(), converting, struct{}{}) {
 			return ctx.Err()
 		}
 		converted, bytes, err := r.convertToEtcd(ctx)

@@ -11,6 +11,7 @@ import (
 
 	"limpet/backup"
 	"limpet/internal/fileutil"
+	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
@@ -64,12 +65,11 @@ func (p *peering) writeReplayed(ctx context.Context, minIndex uint64, w io.Write
 
 // run calls use at most once.
 func (r logReplay) run(ctx context.Context) error {
-	select {
-	case r.replaying <- struct{}{}:
-		defer func() { <-r.replaying }()
-	case <-ctx.Done():
+	if !wait.Send(ctx.Done(), r.replaying, struct{}{}) {
 		return ctx.Err()
 	}
+	defer func() { <-r.replaying }()
+
 	var before, last uint64 // the log has all entries in (before, last]
 	end, err := raftfsm.ReadLog(r.dir.RaftLog(), func(e raftfsm.LogEntry) error {
 		if e.Index != last+1 {
