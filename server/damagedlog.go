@@ -28,22 +28,21 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough
 		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
 	}
-	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
+	return p.life.runStage(ctx, func(ctx context.Context) error {
 		for tries := 0; !slices.ContainsFunc(p.local.FindOtherBoards(ctx), hasLog); tries++ {
 			if !p.local.KnowsOtherBoards() {
-				return struct{}{}, refusal
+				return refusal
 			}
 			if tries == 0 {
 				setStage(p.cfg.Doing, stage, nil)
 				p.log.Warn(stage, "if-none-comes-back", refusal)
 			}
 			if !wait.Sleep(ctx.Done(), askBoardsEvery) {
-				return struct{}{}, fmt.Errorf("stopped before another node answered: %w", ctx.Err())
+				return fmt.Errorf("stopped before another node answered: %w", ctx.Err())
 			}
 		}
-		return struct{}{}, nil
+		return nil
 	})
-	return err
 }
 
 // noteDamagedLog finds out how far a salvage would get: from the database's index to the first lost entry.

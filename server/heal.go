@@ -116,15 +116,15 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 	file := p.dir.Database()
 	p.damage.Found(file, cause)
 	setStage(p.cfg.Doing, "waiting: for a good copy of the damaged database", nil)
-	_, err := runUntilFailure(ctx, p.life, func(ctx context.Context) (struct{}, error) {
+	err := p.life.runStage(ctx, func(ctx context.Context) error {
 		for pause := firstHealPause; ; pause *= 2 {
 			began, before := time.Now(), p.prospects(ctx, disks)
 			err := p.replaceDatabase(ctx, isOpen, disks)
 			if err == nil {
-				return struct{}{}, nil
+				return nil
 			}
 			if !p.local.KnowsOtherBoards() {
-				return struct{}{}, fmt.Errorf("no good copy of %s was found. "+
+				return fmt.Errorf("no good copy of %s was found. "+
 					"To salvage the readable data, run: %s", file, settings.SalvageCommand(&p.cfg.Config))
 			}
 			p.log.Warn("waiting for a good copy of the database from another member. "+
@@ -136,7 +136,7 @@ func (p *peering) healAtStart(ctx context.Context, cause error, isOpen bool, dis
 				wait.Sleep(ctx.Done(), min(left, lookAgainPause))
 			}
 			if !wait.Sleep(ctx.Done(), firstHealPause/10) {
-				return struct{}{}, fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
+				return fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
 			}
 		}
 	})
