@@ -42,7 +42,7 @@ func (a *Admin) FinishRotation(ctx context.Context) (*cluster.Report, error) {
 
 // Leave removes the member from its cluster for good. It returns ErrOnlyMember if there is no other member.
 func (a *Admin) Leave(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, leavePath)
+	err := a.post(ctx, leavePath, nil)
 	if err == nil || errors.Is(err, ErrOnlyMember) {
 		return err
 	}
@@ -59,8 +59,7 @@ func (a *Admin) Found(ctx context.Context) (*cluster.Report, error) {
 
 // Keep lets a member serve that has yielded to another cluster of its site.
 func (a *Admin) Keep(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, keepPath)
-	return err
+	return a.post(ctx, keepPath, nil)
 }
 
 // Report returns the state of the cluster as the member sees it.
@@ -88,7 +87,7 @@ func (a *Admin) BugReport(ctx context.Context) (parts []bugreport.Part, err erro
 // Flush makes the member write everything that it has in memory to its database. If no member runs with the
 // directory, runs is false.
 func (a *Admin) Flush(ctx context.Context) (runs bool, err error) {
-	_, err = a.send(ctx, http.MethodPost, flushPath)
+	err = a.post(ctx, flushPath, nil)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) {
 		return false, nil
 	}
@@ -101,14 +100,13 @@ func (a *Admin) Flush(ctx context.Context) (runs bool, err error) {
 
 // BackUpFiles makes the member ship the results of archive.Bundle.Seal.
 func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) error {
-	return a.call(ctx, http.MethodPost, fmt.Sprintf("%s?version=%d", filesPath, version), sealed, new(cluster.Report))
+	return a.post(ctx, fmt.Sprintf("%s?version=%d", filesPath, version), sealed)
 }
 
 // ShareBackup makes all members use the backup settings of this one, with the keys of its bucket. With the names of
 // flags, it changes only those, and only if the cluster shares its settings already.
 func (a *Admin) ShareBackup(ctx context.Context, flags ...string) error {
-	_, err := a.send(ctx, http.MethodPost, sharePath+"?"+url.Values{"flag": flags}.Encode())
-	return err
+	return a.post(ctx, sharePath+"?"+url.Values{"flag": flags}.Encode(), nil)
 }
 
 // RollBackBackup gives the cluster the backup settings that it had before an edit of flags. It does nothing if an
@@ -118,25 +116,27 @@ func (a *Admin) RollBackBackup(ctx context.Context, before sharedbackup.Settings
 	if err != nil {
 		return err
 	}
-	return a.call(ctx, http.MethodPost, undoPath, content, new(cluster.Report))
+	return a.post(ctx, undoPath, content)
 }
 
 // EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
 func (a *Admin) EndBackup(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, endPath)
-	return err
+	return a.post(ctx, endPath, nil)
 }
 
 // DisableBackup ends the continuous backup, also on members that have --backup. They follow within seconds.
 func (a *Admin) DisableBackup(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, offPath)
-	return err
+	return a.post(ctx, offPath, nil)
 }
 
 // AcceptData ends the findings data-older and second-writer of the member.
 func (a *Admin) AcceptData(ctx context.Context) error {
-	_, err := a.send(ctx, http.MethodPost, acceptPath)
-	return err
+	return a.post(ctx, acceptPath, nil)
+}
+
+// post requests a change, and ignores the report in the answer.
+func (a *Admin) post(ctx context.Context, path string, content []byte) error {
+	return a.call(ctx, http.MethodPost, path, content, new(cluster.Report))
 }
 
 func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
