@@ -42,12 +42,9 @@ func (p *peering) joinAsEmpty(ctx context.Context, cause error) error {
 
 // prepare gives the data directory a new identity, and reports whether that has worked.
 func (e *joinAsEmptyError) prepare(dataDir string, log *slog.Logger) bool {
-	folder := ""
-	d, err := datadir.OpenDamaged(dataDir)
-	if err == nil {
-		folder, err = d.ReplaceMember(e.cluster, damage.OpenHistory(dataDir, log))
-		err = errors.Join(err, d.Close())
-	}
+	folder, err := setAside(datadir.OpenDamaged, dataDir, func(d *datadir.Dir) (string, error) {
+		return d.ReplaceMember(e.cluster, damage.OpenHistory(dataDir, log))
+	})
 	if err != nil {
 		log.Error("the damaged data cannot be set aside", "error", err)
 		return false

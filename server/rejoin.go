@@ -44,7 +44,7 @@ func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Si
 // call. A member that runs does both by itself, after Rejoin has returned. A stopped one does them at its next start.
 func Rejoin(ctx context.Context, cfg Config, runs bool, target site.Cluster) error {
 	if !runs {
-		_, err := setAside(cfg.DataDir, target)
+		_, err := prepareRejoin(cfg.DataDir, target)
 		return err
 	}
 	request, err := json.Marshal(target)
@@ -54,12 +54,20 @@ func Rejoin(ctx context.Context, cfg Config, runs bool, target site.Cluster) err
 	return (&Admin{cfg.DataDir, cfg.Machine}).call(ctx, http.MethodPost, rejoinPath, request, new(struct{}))
 }
 
-func setAside(dataDir string, target site.Cluster) (folder string, err error) {
-	d, err := datadir.OpenExisting(dataDir)
+func prepareRejoin(dataDir string, target site.Cluster) (folder string, err error) {
+	return setAside(datadir.OpenExisting, dataDir, func(d *datadir.Dir) (string, error) { return d.Rejoin(target) })
+}
+
+// setAside opens a data directory, lets renew give it a new identity, and closes it. It returns the folder for the old
+// data.
+func setAside(
+	open func(string) (*datadir.Dir, error), dataDir string, renew func(*datadir.Dir) (folder string, err error),
+) (string, error) {
+	d, err := open(dataDir)
 	if err != nil {
 		return "", err
 	}
-	folder, err = d.Rejoin(target)
+	folder, err := renew(d)
 	return folder, errors.Join(err, d.Close())
 }
 
@@ -74,7 +82,7 @@ func (e *rejoinError) Unwrap() error { return ErrRejoin }
 
 // prepare gives the data directory a new identity, and reports whether that has worked.
 func (e *rejoinError) prepare(dataDir string, log *slog.Logger) bool {
-	folder, err := setAside(dataDir, e.target)
+	folder, err := prepareRejoin(dataDir, e.target)
 	if err != nil {
 		log.Error("the old data cannot be set aside", "error", err)
 		return false

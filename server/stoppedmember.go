@@ -61,12 +61,7 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 		!settings.Inspect(cfg).UsesGossip() {
 		return false
 	}
-	folder := ""
-	d, failed := datadir.Open(cfg.DataDir)
-	if failed == nil {
-		folder, failed = d.SetOldDataAside()
-		failed = errors.Join(failed, d.Close())
-	}
+	folder, failed := setAside(datadir.Open, cfg.DataDir, (*datadir.Dir).SetOldDataAside)
 	if failed != nil {
 		log.Error("the old data cannot be set aside", "error", failed)
 		return false
