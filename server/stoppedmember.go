@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 
 	"limpet/cluster"
 	"limpet/internal/member/settings"
@@ -39,20 +40,19 @@ func ReadTokenFile(path string) (string, error) {
 // --auto-tls if there is no token.
 func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAuthority(dir) }
 
+// restartErrors are the errors after which a member starts again with its data directory as it is.
+var restartErrors = []error{
+	ErrRebuilt, errStartAgain, errDataWritten, raftfsm.ErrRepairAtStart, ErrAdoptAtStart, cluster.ErrSuperseded,
+}
+
 // Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
 // member, Rejoins prepares the data directory for that, and keeps the old data there.
 func Rejoins(err error, cfg Config, log *slog.Logger) bool {
-	if errors.Is(err, ErrRebuilt) || errors.Is(err, errStartAgain) || errors.Is(err, errDataWritten) {
-		return true
-	}
-	if errors.Is(err, raftfsm.ErrRepairAtStart) || errors.Is(err, ErrAdoptAtStart) {
+	if slices.ContainsFunc(restartErrors, func(known error) bool { return errors.Is(err, known) }) {
 		return true
 	}
 	if asked, ok := errors.AsType[*rejoinError](err); ok {
 		return asked.prepare(cfg.DataDir, log)
-	}
-	if errors.Is(err, cluster.ErrSuperseded) {
-		return true
 	}
 	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {
 		return asEmpty.prepare(cfg.DataDir, log)
