@@ -44,7 +44,7 @@ func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 				return
 			}
 		}
-		for source := range p.ownSources(p.dir)(ctx) {
+		for source := range p.ownSources(ctx, p.dir) {
 			if !yield(source) {
 				return
 			}
@@ -178,12 +178,10 @@ func (p *peering) serveCopies(ctx context.Context, request *wrapperspb.BytesValu
 // ownSources returns where a member finds a good copy of a row without other members: in its log, its backup and its
 // snapshots. The database and the log need not be open. A temporary file is removed when the next source is requested,
 // or else by the next start.
-func (e *environment) ownSources(dir *datadir.Dir) sqlstore.Sources {
-	return func(ctx context.Context) iter.Seq[sqlstore.Source] {
-		return func(yield func(sqlstore.Source) bool) {
-			if yield(offline.LogSource(dir.RaftLog())) {
-				e.copiesOf(dir).YieldSources(ctx, sqlstore.FileSource(dir.Database()), yield)
-			}
+func (e *environment) ownSources(ctx context.Context, dir *datadir.Dir) iter.Seq[sqlstore.Source] {
+	return func(yield func(sqlstore.Source) bool) {
+		if yield(offline.LogSource(dir.RaftLog())) {
+			e.copiesOf(dir).YieldSources(ctx, sqlstore.FileSource(dir.Database()), yield)
 		}
 	}
 }
