@@ -138,7 +138,10 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 	if err := r.checkMembers(seen.Membership); err != nil {
 		return nil, err
 	}
-	local, closePort, err := r.openPeerPort()
+	local, closePort, err := openCaller(r.cfg, r.log, cluster.Config{
+		Identity: settings.ClusterIdentity(r.dir.Identity()),
+		Roster:   cluster.OpenRoster(r.dir.File(datadir.PeersFile)),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -165,14 +168,6 @@ func (r *Recovery) Survey(ctx context.Context) (*Survey, error) {
 		}
 	}
 	return out, nil
-}
-
-// openPeerPort opens what is needed to ask other members as this one.
-func (r *Recovery) openPeerPort() (local *cluster.Local, closePort func(), err error) {
-	return openCaller(r.cfg, r.log, cluster.Config{
-		Identity: settings.ClusterIdentity(r.dir.Identity()),
-		Roster:   cluster.OpenRoster(r.dir.File(datadir.PeersFile)),
-	})
 }
 
 // checkMembers returns an error if the other members would not answer although they run. A recovery would then split a
