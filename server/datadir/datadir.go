@@ -181,23 +181,34 @@ func Open(path string) (*Dir, error) {
 	if err := cmp.Or(CheckNoSalvage(path), Inspect(path)); err != nil {
 		return nil, err
 	}
+	return openWith(path, (*Dir).load)
+}
+
+// load reads the identity, or makes one, and finishes a switch of the data that was interrupted.
+func (d *Dir) load() (err error) {
+	_ = removeAll(d.File(salvageNew), d.File(ReplayFolder)) // of an interrupted repair; they only take space
+	d.id, err = readOwnIdentity(d.path)
+	if errors.Is(err, os.ErrNotExist) {
+		err = d.Save(newIdentity())
+	}
+	if err != nil {
+		return err
+	}
+
+	if d.id.Restoring {
+		return fmt.Errorf("limpet snapshot restore, or limpet import, did not finish on %s: run it again", d.path)
+	}
+	return d.finishSwitch()
+}
+
+// openWith locks a directory, and calls prepare. If prepare fails, openWith unlocks the directory again.
+func openWith(path string, prepare func(*Dir) error) (*Dir, error) {
 	lock, err := lockDir(path)
 	if err != nil {
 		return nil, err
 	}
 	d := &Dir{path: path, lock: lock}
-	_ = removeAll(d.File(salvageNew), d.File(ReplayFolder)) // of an interrupted repair; they only take space
-	d.id, err = readOwnIdentity(path)
-	if errors.Is(err, os.ErrNotExist) {
-		err = d.Save(newIdentity())
-	}
-	if err == nil && d.id.Restoring {
-		err = fmt.Errorf("limpet snapshot restore, or limpet import, did not finish on %s: run it again", path)
-	}
-	if err == nil {
-		err = d.finishSwitch()
-	}
-	if err != nil {
+	if err := prepare(d); err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	return d, nil

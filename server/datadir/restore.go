@@ -37,15 +37,7 @@ func InspectForRestore(path string) error {
 // that no member starts before FinishRestore. Then it removes the files of an earlier restore that did
 // not finish.
 func BeginRestore(path string) (*Dir, error) {
-	lock, err := lockDir(path)
-	if err != nil {
-		return nil, err
-	}
-	d := &Dir{path: path, lock: lock}
-	if err := d.beginRestore(); err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return d, nil
+	return openWith(path, (*Dir).beginRestore)
 }
 
 func (d *Dir) beginRestore() error {

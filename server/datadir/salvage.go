@@ -80,22 +80,16 @@ func OpenForSalvage(path string) (*Dir, error) {
 	if err := HasFiles(path); err != nil {
 		return nil, err
 	}
-	lock, err := lockDir(path)
-	if err != nil {
-		return nil, err
-	}
-	d := &Dir{path: path, lock: lock}
-	d.id, err = readOwnIdentity(path)
-	if IsLost(err) {
-		d.id, d.lost, err = newIdentity(), err, nil
-	}
-	if err == nil && CheckNoSalvage(path) == nil {
-		err = d.finishSwitch() // otherwise the files may belong to two members
-	}
-	if err != nil {
-		return nil, errors.Join(err, lock.Close())
-	}
-	return d, nil
+	return openWith(path, func(d *Dir) (err error) {
+		d.id, err = readOwnIdentity(path)
+		if IsLost(err) {
+			d.id, d.lost, err = newIdentity(), err, nil
+		}
+		if err != nil || CheckNoSalvage(path) != nil { // during a salvage, the files may belong to two members
+			return err
+		}
+		return d.finishSwitch()
+	})
 }
 
 // SalvageCommand returns the command that salvages a data directory.
