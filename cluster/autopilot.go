@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -162,15 +163,11 @@ func (a *autopilot) view(ctx context.Context, n *raftfsm.Node, ms *raftfsm.Membe
 func (a *autopilot) trackPresence(now time.Time, s *plan.Member) {
 	if !s.Present {
 		delete(a.presentSince, s.ID)
-		if a.absentSince[s.ID].IsZero() {
-			a.absentSince[s.ID] = now
-		}
-		s.AbsentSince = a.absentSince[s.ID]
+		s.AbsentSince = cmp.Or(a.absentSince[s.ID], now)
+		a.absentSince[s.ID] = s.AbsentSince
 		return
 	}
 	delete(a.absentSince, s.ID)
-	if a.presentSince[s.ID].IsZero() {
-		a.presentSince[s.ID] = now
-	}
-	s.PresentSince = a.presentSince[s.ID]
+	s.PresentSince = cmp.Or(a.presentSince[s.ID], now)
+	a.presentSince[s.ID] = s.PresentSince
 }
