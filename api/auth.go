@@ -27,6 +27,16 @@ func (a *authServer) newestRules(ctx context.Context) (*auth.Rules, auth.Caller,
 	return a.s.rules(), c, wireError(err)
 }
 
+// rulesForAdmin is newestRules for a call that needs the role root, unless isOwn reports that the caller asks about
+// its own user or role. isOwn may be nil.
+func (a *authServer) rulesForAdmin(ctx context.Context, isOwn func(*auth.Rules, string) bool) (*auth.Rules, error) {
+	rules, c, err := a.newestRules(ctx)
+	if err != nil || isOwn != nil && isOwn(rules, c.User) {
+		return rules, err
+	}
+	return rules, wireError(rules.Admin(c))
+}
+
 // AuthEnable implements pb.AuthServer.
 func (a *authServer) AuthEnable(ctx context.Context, r *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
 	return execute[*pb.AuthEnableResponse](ctx, a.s, r)
@@ -123,12 +133,9 @@ func (a *authServer) hash(ctx context.Context, password string) (string, error) 
 
 // UserGet implements pb.AuthServer. Users may call it for themselves.
 func (a *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
-	rules, c, err := a.newestRules(ctx)
+	rules, err := a.rulesForAdmin(ctx, func(_ *auth.Rules, user string) bool { return user == r.Name })
 	if err != nil {
 		return nil, err
-	}
-	if err := rules.Admin(c); err != nil && r.Name != c.User {
-		return nil, wireError(err)
 	}
 	u := rules.User(r.Name)
 	if u == nil {
@@ -139,10 +146,7 @@ func (a *authServer) UserGet(ctx context.Context, r *pb.AuthUserGetRequest) (*pb
 
 // UserList implements pb.AuthServer.
 func (a *authServer) UserList(ctx context.Context, _ *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {
-	rules, c, err := a.newestRules(ctx)
-	if err == nil {
-		err = wireError(rules.Admin(c))
-	}
+	rules, err := a.rulesForAdmin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -183,12 +187,9 @@ func (a *authServer) RoleAdd(ctx context.Context, r *pb.AuthRoleAddRequest) (*pb
 
 // RoleGet implements pb.AuthServer. Users may call it for their roles.
 func (a *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb.AuthRoleGetResponse, error) {
-	rules, c, err := a.newestRules(ctx)
+	rules, err := a.rulesForAdmin(ctx, func(all *auth.Rules, user string) bool { return all.HasRole(user, r.Role) })
 	if err != nil {
 		return nil, err
-	}
-	if err := rules.Admin(c); err != nil && !rules.HasRole(c.User, r.Role) {
-		return nil, wireError(err)
 	}
 	role := rules.Role(r.Role)
 	if role == nil {
@@ -199,10 +200,7 @@ func (a *authServer) RoleGet(ctx context.Context, r *pb.AuthRoleGetRequest) (*pb
 
 // RoleList implements pb.AuthServer.
 func (a *authServer) RoleList(ctx context.Context, _ *pb.AuthRoleListRequest) (*pb.AuthRoleListResponse, error) {
-	rules, c, err := a.newestRules(ctx)
-	if err == nil {
-		err = wireError(rules.Admin(c))
-	}
+	rules, err := a.rulesForAdmin(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
