@@ -1,7 +1,6 @@
 package v2
 
 import (
-	"encoding/json"
 	"net/http"
 	"time"
 
@@ -48,7 +47,7 @@ func (h *Handler) selfStats(w http.ResponseWriter, r *http.Request) {
 		s.LeaderInfo.Leader, s.LeaderInfo.StartTime = hex(figures.Leader), figures.LeaderSince
 	}
 	s.LeaderInfo.Uptime = time.Since(s.LeaderInfo.StartTime).String()
-	writeStats(w, s)
+	writeWithoutNewline(w, http.StatusOK, s)
 }
 
 // leaderStats is the leader's description of the followers (etcd v2stats.LeaderStats).
@@ -92,7 +91,7 @@ func (h *Handler) leaderStats(w http.ResponseWriter, r *http.Request) {
 	for _, p := range h.cfg.Node.Progress() {
 		s.Followers[hex(p.ID)] = newFollower(p.Appends)
 	}
-	writeStats(w, s)
+	writeWithoutNewline(w, http.StatusOK, s)
 }
 
 func newFollower(a raftfsm.AppendStats) follower {
@@ -131,16 +130,9 @@ func (h *Handler) storeStats(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s := h.cfg.Node.V2().Stats()
-	writeStats(w, storeStats{
+	writeWithoutNewline(w, http.StatusOK, storeStats{
 		s.Gets.Success, s.Gets.Fail, s.Sets.Success, s.Sets.Fail, s.Deletes.Success, s.Deletes.Fail,
 		s.Updates.Success, s.Updates.Fail, s.Creates.Success, s.Creates.Fail, s.Swaps.Success, s.Swaps.Fail,
 		s.DeletesIf.Success, s.DeletesIf.Fail, s.Expired, s.Watchers,
 	})
-}
-
-// writeStats answers with v, without a newline.
-func writeStats(w http.ResponseWriter, v any) {
-	body, _ := json.Marshal(v)
-	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body) // the client may have left
 }

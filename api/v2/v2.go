@@ -129,9 +129,12 @@ func writeError(w http.ResponseWriter, e *v2tree.Error) {
 // writeMessage answers any other request with an error. As in etcd, the body has no newline
 // (httptypes.HTTPError).
 func writeMessage(w http.ResponseWriter, status int, message string) {
-	body, _ := json.Marshal(struct { // a string cannot fail to marshal
-		Message string `json:"message"`
-	}{message})
+	writeWithoutNewline(w, status, map[string]string{"message": message})
+}
+
+// writeWithoutNewline answers with v as JSON.
+func writeWithoutNewline(w http.ResponseWriter, status int, v any) {
+	body, _ := json.Marshal(v) // strings, numbers and times cannot fail to marshal
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	_, _ = w.Write(body) // a client that has gone learns nothing
