@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -46,9 +45,8 @@ func (s *snapshotList) list() ([]backup.Snapshot, error) {
 
 func (s *snapshotList) read(l *listing) {
 	defer close(l.done)
-	if _, err := os.Stat(s.dir.Path); !errors.Is(err, os.ErrNotExist) { // the first snapshot makes it
-		l.snapshots, l.err = s.dir.List(context.Background())
-	}
+	l.snapshots, l.err = s.dir.List(context.Background())
+
 	slices.Reverse(l.snapshots) // the newest first
 	s.mu.Lock()
 	defer s.mu.Unlock()
