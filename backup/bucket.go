@@ -142,10 +142,10 @@ func OpenBucket(o S3) (*Bucket, error) {
 			return nil, err
 		}
 	}
-	clock := &clockCheck{transport: &bucketTransport{inner: transport}}
+	clock := new(clockCheck)
 	client, err := minio.New(endpoint, &minio.Options{
 		Creds: credentials.New(keys), Secure: secure, Region: o.Region, BucketLookup: lookupTypes[o.Lookup],
-		Transport: clock, MaxRetries: maxAttempts,
+		Transport: &bucketTransport{inner: transport, clock: clock}, MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint %s: %w", o.Endpoint, err)

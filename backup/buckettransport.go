@@ -28,6 +28,7 @@ func dialBucket(ctx context.Context, network, address string) (net.Conn, error) 
 // bucketTransport reports the bytes of requests and responses as the progress of their context.
 type bucketTransport struct {
 	inner http.RoundTripper
+	clock *clockCheck // gets each response
 	// asksFirst is set while large uploads fail. They then send their content only if the store accepts the header.
 	asksFirst atomic.Bool
 }
@@ -50,6 +51,7 @@ func (t *bucketTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	t.clock.note(resp)
 	wait.Progress(ctx)
 	resp.Body = progressBody{resp.Body, ctx}
 	return resp, nil

@@ -14,20 +14,14 @@ const maxClockError = 15 * time.Minute
 // clockCheck compares this machine's clock with the Date of each response. If a store refuses a HEAD request
 // because of its time, it cannot say so, since the response has no body.
 type clockCheck struct {
-	transport http.RoundTripper
-	ahead     atomic.Int64 // this machine's time minus the store's, in nanoseconds
+	ahead atomic.Int64 // this machine's time minus the store's, in nanoseconds
 }
 
-// RoundTrip implements http.RoundTripper.
-func (c *clockCheck) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := c.transport.RoundTrip(r)
-	if err != nil {
-		return nil, err
-	}
+// note takes the time of the store from a response.
+func (c *clockCheck) note(resp *http.Response) {
 	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		c.ahead.Store(int64(time.Since(date)))
 	}
-	return resp, nil
 }
 
 // offset returns how far this machine's clock was ahead of the store's at the last response.
