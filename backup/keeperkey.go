@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"limpet/internal/encryption"
+	"limpet/internal/fileutil"
 )
 
 // IsInDataDir reports whether a folder is in a data directory and on its disk. Snapshots there need no encryption,
@@ -18,15 +19,11 @@ func IsInDataDir(folder, dataDir string) bool {
 	if !IsOnSameDisk(folder, dataDir) {
 		return false
 	}
-	path, err := filepath.Abs(folder)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
-	}
-	data, dataErr := os.Stat(dataDir)
-	if err != nil || dataErr != nil {
+	data, err := os.Stat(dataDir)
+	if err != nil {
 		return false
 	}
-	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+	for path := fileutil.Resolve(folder); path != filepath.Dir(path); path = filepath.Dir(path) {
 		if info, err := os.Stat(path); err == nil && os.SameFile(info, data) {
 			return true
 		}
