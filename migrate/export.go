@@ -264,7 +264,7 @@ func (b *batch) add(kv *mvccpb.KeyValue) {
 
 // verify reads the keys of both sides in order and compares them.
 func (e *Export) verify(ctx context.Context, out *Exported) error {
-	source, target := newKeyCursor(newPageReader(e.From, e.Prefix, out.Revision)), newKeyCursor(newPageReader(e.To, e.Prefix, 0))
+	source, target := newPageReader(e.From, e.Prefix, out.Revision), newPageReader(e.To, e.Prefix, 0)
 	sum := sha256.New()
 	for {
 		want, err := source.peek(ctx)

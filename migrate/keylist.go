@@ -117,16 +117,15 @@ func (l *keyList) list(ctx context.Context, pages pageReader, count int64, progr
 	var entries []listEntry
 	var offset int64
 	var last *mvccpb.KeyValue
-	cursor := newKeyCursor(&pages)
 	for range 2*count + 1 { // a server that ignores the start of a page would never end
-		kv, err := cursor.peek(ctx)
+		kv, err := pages.peek(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if kv == nil {
 			break
 		}
-		cursor.advance()
+		pages.advance()
 		if kv.ModRevision == last.GetModRevision() && bytes.Equal(kv.Key, last.GetKey()) {
 			continue // kine may repeat the last key of a page
 		}

@@ -22,6 +22,7 @@ type pageReader struct {
 	rev       int64 // 0: the newest revision at the first request
 	limit     int64
 	done      bool
+	unread    []*mvccpb.KeyValue // the rest of the page that peek has read
 }
 
 func newPageReader(client *clientv3.Client, prefix string, rev int64) *pageReader {
@@ -52,24 +53,16 @@ func (p *pageReader) next(ctx context.Context) ([]*mvccpb.KeyValue, error) {
 	return resp.Kvs, nil
 }
 
-// keyCursor returns the keys of a pageReader one by one.
-type keyCursor struct {
-	pages *pageReader
-	kvs   []*mvccpb.KeyValue
-}
-
-func newKeyCursor(p *pageReader) *keyCursor { return &keyCursor{pages: p} }
-
-// peek returns the current key; nil at the end.
-func (c *keyCursor) peek(ctx context.Context) (*mvccpb.KeyValue, error) {
-	if len(c.kvs) == 0 {
-		var err error
-		if c.kvs, err = c.pages.next(ctx); err != nil || len(c.kvs) == 0 {
-			return nil, err
-		}
+// peek returns the current key; nil at the end. A caller uses either peek and advance, or next.
+func (p *pageReader) peek(ctx context.Context) (_ *mvccpb.KeyValue, err error) {
+	if len(p.unread) == 0 {
+		p.unread, err = p.next(ctx)
 	}
-	return c.kvs[0], nil
+	if len(p.unread) == 0 {
+		return nil, err
+	}
+	return p.unread[0], nil
 }
 
 // advance moves to the next key.
-func (c *keyCursor) advance() { c.kvs = c.kvs[1:] }
+func (p *pageReader) advance() { p.unread = p.unread[1:] }
