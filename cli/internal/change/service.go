@@ -163,10 +163,7 @@ func putFile(path, text string) error {
 	if strings.HasPrefix(text, "#!") {
 		mode = 0o755
 	}
-	if err := safefile.MakeDirs(dir, 0o755); err != nil {
-		return err
-	}
-	return safefile.WriteFor(path, []byte(text), mode, nil)
+	return program.WriteWithDirs(path, []byte(text), mode, nil)
 }
 
 // UninstallLine returns the commands that remove a member and the k3s server that uses it. It returns "" for a

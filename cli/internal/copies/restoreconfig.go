@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -303,10 +304,7 @@ func (r *configRestore) writeKeyFile(path string, content []byte) error {
 	if err := r.written.beforeWrite(path); err != nil {
 		return err
 	}
-	if err := safefile.MakeDirs(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	if err := safefile.WriteFor(path, content, 0o600, r.owner); err != nil {
+	if err := program.WriteWithDirs(path, content, 0o600, r.owner); err != nil {
 		return err
 	}
 	r.result.Files = append(r.result.Files, path)

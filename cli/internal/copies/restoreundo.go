@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"limpet/cli/internal/program"
 	"limpet/internal/point"
 	"limpet/internal/shell"
 	"limpet/safefile"
@@ -91,10 +92,7 @@ func (u *undoLog) beforeWrite(files ...string) error {
 		}
 	}
 	data, _ := json.Marshal(m) // it has only strings
-	if err := safefile.MakeDirs(filepath.Dir(u.markerFile), 0o755); err != nil {
-		return err
-	}
-	return safefile.Write(u.markerFile, data)
+	return program.WriteWithDirs(u.markerFile, data, 0o600, nil)
 }
 
 // save remembers the content of a regular file, the target of a link, or which parts of a path do not exist.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"limpet/cli/internal/lazy"
-	"limpet/safefile"
+	"limpet/cli/internal/program"
 	"limpet/textfile"
 )
 
@@ -135,8 +135,5 @@ func replaceKeepingMode(file, text string, maxMode os.FileMode) error {
 	if info, err := os.Stat(file); err == nil {
 		mode = info.Mode().Perm()
 	}
-	if err := safefile.MakeDirs(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return safefile.WriteFor(file, []byte(text), mode&maxMode, nil)
+	return program.WriteWithDirs(file, []byte(text), mode&maxMode, nil)
 }

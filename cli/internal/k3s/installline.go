@@ -5,15 +5,14 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"limpet/cli/internal/lazy"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/localnet"
 	"limpet/internal/shell"
-	"limpet/safefile"
 	"limpet/textfile"
 )
 
@@ -50,10 +49,7 @@ type Install struct {
 
 // WriteInstallToken replaces InstallTokenFile.
 func WriteInstallToken(token string) error {
-	if err := safefile.MakeDirs(filepath.Dir(InstallTokenFile), 0o755); err != nil {
-		return err
-	}
-	return safefile.Write(InstallTokenFile, []byte(strings.TrimSpace(token)+"\n"))
+	return program.WriteWithDirs(InstallTokenFile, []byte(strings.TrimSpace(token)+"\n"), 0o600, nil)
 }
 
 // These match the names of flags, also those of components.

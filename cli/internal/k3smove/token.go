@@ -11,6 +11,7 @@ import (
 
 	"limpet/archive"
 	"limpet/cli/internal/k3s"
+	"limpet/cli/internal/program"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/textfile"
@@ -120,10 +121,7 @@ func (b *board) overrideToken(data k3s.Data) error {
 	if own := b.store.Value("token"); own != "" && data.Bootstrap.Accepts([]byte(own)) {
 		file = `""`
 	}
-	if err := safefile.MakeDirs(filepath.Dir(tokenSettings()), 0o755); err != nil {
-		return err
-	}
-	return safefile.WriteFor(tokenSettings(), []byte("token-file: "+file+"\n"), 0o644, nil)
+	return program.WriteWithDirs(tokenSettings(), []byte("token-file: "+file+"\n"), 0o644, nil)
 }
 
 // restoreKeys undoes unlockK3s for a server that goes back to data of its own.

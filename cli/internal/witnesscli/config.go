@@ -3,13 +3,11 @@ package witnesscli
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/program"
-	"limpet/safefile"
 )
 
 func configCommand() *cli.Command {
@@ -60,10 +58,7 @@ func setConfig(c *cli.Context) error {
 	if err := stored.check(); err != nil {
 		return err
 	}
-	if err := safefile.MakeDirs(filepath.Dir(file), 0o755); err != nil {
-		return err
-	}
-	return safefile.WriteFor(file, []byte(strings.Join(stored, "\n")+"\n"), 0o644, nil)
+	return program.WriteWithDirs(file, []byte(strings.Join(stored, "\n")+"\n"), 0o644, nil)
 }
 
 func getConfig(c *cli.Context, args []string) error {
