@@ -75,10 +75,7 @@ func backupEnableCommand() *cli.Command {
 				return cmp.Or(err, errors.New("this command changes an installed service: run it with sudo on a "+
 					"node. Without a service, run limpet server --backup PLACE; see limpet help backup"))
 			}
-			e := &backupEnabler{c: c, out: c.App.Writer, place: args[0]}
-			if c.String("output") == "json" {
-				e.out = c.App.ErrWriter
-			}
+			e := &backupEnabler{c: c, out: program.TextWriter(c), place: args[0]}
 			return node.Run(c, e.run)
 		}),
 	}

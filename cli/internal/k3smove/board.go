@@ -66,11 +66,8 @@ func asChange(do func(*board) error) cli.ActionFunc {
 }
 
 func examine(c *cli.Context) (*board, error) {
-	b := &board{c: c, out: c.App.Writer, store: k3s.Installed()}
+	b := &board{c: c, out: program.TextWriter(c), store: k3s.Installed()}
 	b.hasK3s = b.store.HasServer()
-	if c.String("output") == "json" {
-		b.out = c.App.ErrWriter
-	}
 	node, err := findNode()
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package program
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -50,4 +51,12 @@ func PrintResult(c *cli.Context, result any, format string, args ...any) error {
 	}
 	_, err := fmt.Fprintf(filteredWriter{c.App.Writer}, format, args...)
 	return err
+}
+
+// TextWriter returns where a command prints text before its result. With JSON, the standard output has only the result.
+func TextWriter(c *cli.Context) io.Writer {
+	if c.String("output") == "json" {
+		return c.App.ErrWriter
+	}
+	return c.App.Writer
 }

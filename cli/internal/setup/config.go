@@ -159,11 +159,7 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	if err != nil {
 		return err
 	}
-	out := c.App.Writer
-	if c.String("output") == "json" {
-		out = c.App.ErrWriter
-	}
-	ch, err := change.Begin(file, out, c.App.ErrWriter)
+	ch, err := change.Begin(file, program.TextWriter(c), c.App.ErrWriter)
 	if err != nil {
 		return err
 	}
