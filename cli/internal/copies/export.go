@@ -19,6 +19,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -158,19 +159,16 @@ func copyToEtcd(ctx context.Context, c *cli.Context, from *clientv3.Client, targ
 		}
 		return connect.WithConnectionLoss(there, err)
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, out)
-	}
-	_, err = fmt.Fprintf(c.App.Writer, "the target has %s of revision %d; %d written now, with %s\n"+
+	text := fmt.Sprintf("the target has %s of revision %d; %d written now, with %s\n"+
 		"both sides were compared and are the same: SHA-256 %s\n",
 		plural.Count(out.Keys, "key"), out.Revision, out.Written, plural.Count(out.Leases, "lease"), out.Hash)
 	if out.Expired > 0 {
-		_, err = fmt.Fprintf(c.App.Writer, "note: %s expired in the meantime\n", plural.Count(out.Expired, "key"))
+		text += fmt.Sprintf("note: %s expired in the meantime\n", plural.Count(out.Expired, "key"))
 	}
 	if out.Extra > 0 {
-		_, err = fmt.Fprintf(c.App.Writer, "note: the target has %s\n", plural.Count(out.Extra, "other key"))
+		text += fmt.Sprintf("note: the target has %s\n", plural.Count(out.Extra, "other key"))
 	}
-	return err
+	return program.PrintResult(c, out, "%s", text)
 }
 
 // writeKeys writes the keys to a file. The file gets its name when it is complete.
