@@ -63,9 +63,7 @@ func K3sCommand() *cli.Command {
 			if err := checkK3sKeepsData(c, snippet); err != nil {
 				return err
 			}
-			if err := checkK3sVersion(c.Context, snippet.Endpoint); err != nil {
-				_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
-			}
+			warnOfK3sVersion(c.Context, c.App.ErrWriter, snippet.Endpoint)
 			if err := writeK3sConfig(c, snippet, c.String("out"), c.Bool("single-server")); err != nil {
 				return err
 			}
@@ -83,9 +81,7 @@ func WriteK3sSettings(c *cli.Context, details io.Writer, single bool) error {
 		return cmp.Or(err, errors.New("limpet is not installed"))
 	}
 	s := &k3sDatastore{Endpoint: m.Endpoint}
-	if err := checkK3sVersion(c.Context, s.Endpoint); err != nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %v\n", err)
-	}
+	warnOfK3sVersion(c.Context, c.App.ErrWriter, s.Endpoint)
 	if connect.UsesTLS(s.Endpoint) {
 		token, err := server.StoredAuthority(m.Config.DataDir)
 		if err != nil {

@@ -3,6 +3,7 @@ package setup
 import (
 	"context"
 	"fmt"
+	"io"
 	"os/exec"
 	"strings"
 	"time"
@@ -22,18 +23,16 @@ const k3sVersionTimeout = 10 * time.Second
 // k3sVersionLine matches the first line of k3s --version: k3s version v1.36.1+k3s1 (HASH).
 var k3sVersionLine = lazy.Regexp(`(?m)^k3s version (v\S+)`)
 
-// checkK3sVersion returns an error if the k3s on this machine may be too old for a datastore endpoint. It
-// returns nil if there is no k3s, or if its version is not known.
-func checkK3sVersion(ctx context.Context, endpoint string) error {
+// warnOfK3sVersion warns if the k3s on this machine may be too old for a datastore endpoint. It prints nothing if there
+// is no k3s, or if its version is not known.
+func warnOfK3sVersion(ctx context.Context, w io.Writer, endpoint string) {
 	if !strings.HasPrefix(endpoint, "unix") {
-		return nil
+		return
 	}
-	version := k3sVersion(ctx)
-	if version == "" || supportsSocketFiles(version) {
-		return nil
+	if version := k3sVersion(ctx); version != "" && !supportsSocketFiles(version) {
+		_, _ = fmt.Fprintf(w, "limpet: k3s %s on this machine may not support %s: Unix sockets need k3s %s or later; "+
+			"upgrade k3s, or use http://127.0.0.1:2379\n", version, endpoint, strings.Join(socketFileReleases, ", "))
 	}
-	return fmt.Errorf("k3s %s on this machine may not support %s: Unix sockets need k3s %s or later; upgrade k3s, or "+
-		"use http://127.0.0.1:2379", version, endpoint, strings.Join(socketFileReleases, ", "))
 }
 
 // k3sVersion returns the version of the k3s on this machine, or "" if none was found.
