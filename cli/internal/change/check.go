@@ -129,14 +129,13 @@ func isWithin(path, dir string) bool { return strings.HasPrefix(path+"/", filepa
 // checkMove decides whether the data moves.
 func (c *Change) checkMove(ctx context.Context, o Options) error {
 	from, to := c.old.DataDir, c.next.DataDir
-	source, _ := os.Stat(from)
-	target, _ := os.Stat(to)
-	if from == "" || from == to || os.SameFile(source, target) {
+	if from == "" || from == to || IsSameFile(from, to) {
 		return nil
 	}
 	sourceErr := datadir.Inspect(from)
 	hasSource := hasMember(from) && !datadir.CanMoveTo(from)
 	hasTarget := hasMember(to) && !datadir.CanMoveTo(to)
+	source, _ := os.Stat(from)
 	isPrepared := source != nil && source.Mode().Perm() == 0o700 // unlike a bare mount point
 	isGone := c.Service != nil && !isPrepared && !c.Service.createsDir(from)
 	isRefused := sourceErr != nil && datadir.CanMoveTo(from)

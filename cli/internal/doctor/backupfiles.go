@@ -17,12 +17,9 @@ import (
 // checkBackupFiles finds out whether the backup has the present files of this board, and k3s's token among them.
 func (e *examination) checkBackupFiles() {
 	tokenFile, remembered := k3s.Installed().TokenFile(), e.report.Backup
-	token, err := os.Stat(tokenFile)
+	_, err := os.Stat(tokenFile)
 	content, _ := os.ReadFile(tokenFile) // if that fails, it opens no data
-	isToken := func(path string) bool {
-		info, _ := os.Stat(path)
-		return os.SameFile(info, token)
-	}
+	isToken := func(path string) bool { return change.IsSameFile(path, tokenFile) }
 	// Other boards have the data, or the user is already warned that nothing has it. A rehearsal needs no backup.
 	needsNoToken := slices.ContainsFunc(e.findings, func(f finding.Finding) bool {
 		isCovered := len(e.report.Members) > 1 || f.Level == finding.Warning
