@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -28,16 +27,11 @@ func (e *examination) writeReport(file string) error {
 	if file == "-" {
 		return printer.JSON(e.c.App.Writer, report)
 	}
-	var data bytes.Buffer
-	if err := printer.JSON(&data, report); err != nil {
-		return err
-	}
 	out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err != nil {
 		return fmt.Errorf("--report: %w; name a new file in a directory that you may write to", err)
 	}
-	_, err = out.Write(data.Bytes())
-	err = errors.Join(err, out.Close())
+	err = errors.Join(printer.JSON(out, report), out.Close())
 	if err != nil {
 		return errors.Join(fmt.Errorf("--report: %w", err), os.Remove(file))
 	}
