@@ -109,13 +109,11 @@ func importEtcdCommand(version string) *cli.Command {
 
 func importFlags() []cli.Flag {
 	return []cli.Flag{
-		&cli.StringFlag{Name: "data-dir", Usage: "data directory to create; must be empty or not exist",
-			EnvVars: serverflags.EnvVars("data-dir")},
+		serverFlag("data-dir", "data directory to create; must be empty or not exist"),
 		&cli.StringFlag{Name: "name", Usage: "name of the new member (default: the machine's name)"},
-		&cli.StringFlag{Name: "wal-dir", Usage: "directory for the raft log, as for limpet server",
-			EnvVars: serverflags.EnvVars("wal-dir")},
-		&cli.StringFlag{Name: "token", Usage: "the new cluster's secret (default: a new one)", EnvVars: serverflags.EnvVars("token")},
-		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
+		serverFlag("wal-dir", "directory for the raft log, as for limpet server"),
+		serverFlag("token", "the new cluster's secret (default: a new one)"),
+		serverFlag("token-file", "file that holds the token"),
 		&cli.GenericFlag{
 			Name: "quota-backend-bytes", Value: new(cmdline.Amount),
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),

@@ -36,15 +36,12 @@ func RecoverCommand(version string) *cli.Command {
 			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
 			"separate directory. Add other members with limpet member add, and start them without data.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "data-dir", EnvVars: serverflags.EnvVars("data-dir"),
-				Usage: "data directory of a stopped member (default: the installed member's)"},
-			&cli.StringFlag{Name: "token", Usage: "the cluster's secret", EnvVars: serverflags.EnvVars("token")},
-			&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
-			&cli.StringFlag{Name: "peer-cert-file", Usage: "certificate of this member, if members have their own certificates", EnvVars: serverflags.EnvVars("peer-cert-file")},
-			&cli.StringFlag{Name: "peer-key-file", Usage: "key of --peer-cert-file", EnvVars: serverflags.EnvVars("peer-key-file")},
-			&cli.StringFlag{Name: "peer-trusted-ca-file", Usage: "PEM file with the CA certificates that " +
-				"verify the members",
-				EnvVars: serverflags.EnvVars("peer-trusted-ca-file")},
+			serverFlag("data-dir", "data directory of a stopped member (default: the installed member's)"),
+			serverFlag("token", "the cluster's secret"),
+			serverFlag("token-file", "file that holds the token"),
+			serverFlag("peer-cert-file", "certificate of this member, if members have their own certificates"),
+			serverFlag("peer-key-file", "key of --peer-cert-file"),
+			serverFlag("peer-trusted-ca-file", "PEM file with the CA certificates that verify the members"),
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only compare the surviving members, and change nothing"},
 			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has newer data"},

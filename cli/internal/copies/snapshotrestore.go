@@ -26,21 +26,25 @@ import (
 
 const restoreName = "restore"
 
+// serverFlag returns a text flag that limpet server has, too. It reads the same variables.
+func serverFlag(name, usage string) cli.Flag {
+	return &cli.StringFlag{Name: name, Usage: usage, EnvVars: serverflags.EnvVars(name)}
+}
+
 func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
-		&cli.StringFlag{Name: "data-dir", Usage: "the new data directory; must be empty or not exist; required",
-			EnvVars: serverflags.EnvVars("data-dir")},
+		serverFlag("data-dir", "the new data directory; must be empty or not exist; required"),
 		dirFlag(), cmdline.TempFlag(), recoverykey.Flag(),
-		&cli.StringFlag{Name: "name", EnvVars: serverflags.EnvVars("name"),
-			Usage: "name of the member (default: as for limpet server, usually the hostname)"},
-		&cli.StringFlag{Name: "wal-dir", Usage: "directory for the raft log, as for limpet server",
-			EnvVars: serverflags.EnvVars("wal-dir")},
-		&cli.StringFlag{Name: "initial-cluster", Usage: "all members that are restored from this snapshot, as name=url (default: only this one)", EnvVars: serverflags.EnvVars("initial-cluster")},
+		serverFlag("name", "name of the member (default: as for limpet server, usually the hostname)"),
+		serverFlag("wal-dir", "directory for the raft log, as for limpet server"),
+		serverFlag("initial-cluster", "all members that are restored from this snapshot, as name=url "+
+			"(default: only this one)"),
 		&cli.StringFlag{Name: "initial-cluster-token", Usage: "name of the cluster, the same for all members", Value: def.InitialClusterToken, EnvVars: serverflags.EnvVars("initial-cluster-token")},
-		&cli.StringFlag{Name: "initial-advertise-peer-urls", Usage: "this member's peer URLs (default: those in --initial-cluster)", EnvVars: serverflags.EnvVars("initial-advertise-peer-urls")},
-		&cli.StringFlag{Name: "token", Usage: "the cluster's secret; LIMPET_TOKEN and --token-file are safer (default: set at the first start, as for a new cluster)", EnvVars: serverflags.EnvVars("token")},
-		&cli.StringFlag{Name: "token-file", Usage: "file that holds the token", EnvVars: serverflags.EnvVars("token-file")},
+		serverFlag("initial-advertise-peer-urls", "this member's peer URLs (default: those in --initial-cluster)"),
+		serverFlag("token", "the cluster's secret; LIMPET_TOKEN and --token-file are safer "+
+			"(default: set at the first start, as for a new cluster)"),
+		serverFlag("token-file", "file that holds the token"),
 		bumpFlag(bumpValue{auto: true}),
 		&cli.BoolFlag{Name: "mark-compacted",
 			Usage: "compact the history, so that watching clients must list all keys again; " +
