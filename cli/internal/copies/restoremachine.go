@@ -102,7 +102,7 @@ func (r machineRestore) markLostAuth(d *builtDatabase) error {
 
 // mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.
 func (r machineRestore) mergeSettings() error {
-	members, err := r.readMember(true)
+	members, replaces, err := r.readMember(true)
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (r machineRestore) mergeSettings() error {
 		return errors.New("the cluster has replaced this recovery key, so the restore would bring back old secrets. " +
 			"Put the old and the new recovery key into one file. If the new one is lost, give --backup-public-key")
 	}
-	r.explainSettings(members.all)
+	r.explainSettings(members)
 
 	if err := r.copyBucketFiles(); err != nil {
 		return err
@@ -119,7 +119,7 @@ func (r machineRestore) mergeSettings() error {
 	if r.old != nil {
 		r.takeBucketKeys()
 	}
-	if err := r.config.merge(r.old, members.replaces, r.c.String("from"), r.line.PublicKey()); err != nil {
+	if err := r.config.merge(r.old, replaces, r.c.String("from"), r.line.PublicKey()); err != nil {
 		return err
 	}
 	r.config.apply(&r.cfg)

@@ -60,18 +60,13 @@ func (r *backupRestore) lastLine() *archive.Line {
 	return last
 }
 
-// backupMembers are the members whose settings are in the backup.
-type backupMembers struct {
-	all      []archive.Settings
-	replaces bool // a result of chooseMember
-}
-
 // readMember chooses the member to restore, and sets r.old. Unreadable settings are only a warning, unless isNeeded.
-func (r *backupRestore) readMember(isNeeded bool) (members backupMembers, _ error) {
+// It returns the settings of all members, and the result replaces of chooseMember.
+func (r *backupRestore) readMember(isNeeded bool) (all []archive.Settings, replaces bool, _ error) {
 	all, problems, err := r.line.Settings(r.c.Context)
 	needsSettings := isNeeded || r.c.IsSet("member")
 	if err != nil && needsSettings {
-		return members, err
+		return nil, false, err
 	}
 	if err != nil && !errors.Is(err, archive.ErrNoKey) { // the data may have another key
 		problems = append(problems, "the settings in the backup cannot be read: "+err.Error())
@@ -82,20 +77,20 @@ func (r *backupRestore) readMember(isNeeded bool) (members backupMembers, _ erro
 
 	switch {
 	case len(all) == 0 && r.c.IsSet("member"):
-		return members, errors.New("--member is given, but the backup has no member settings")
+		return nil, false, errors.New("--member is given, but the backup has no member settings")
 	case len(all) == 0:
-		return members, nil
+		return nil, false, nil
 	}
 	old, replaces, err := describeThisMachine().chooseMember(all, r.c.String("member"))
 	if err != nil {
-		return members, err
+		return nil, false, err
 	}
 
 	takeSharedSettings(&old, all[0])
 	r.line.PreferFilesOf(old.Member)
 	r.old = &old
 	r.result.Member = old.Name
-	return backupMembers{all, replaces}, nil
+	return all, replaces, nil
 }
 
 // takeSharedSettings gives old what all members share, as the member has it that has uploaded last. The member of old

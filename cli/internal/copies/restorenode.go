@@ -27,7 +27,7 @@ func (r nodeRestore) run() error {
 	if err := r.chooseOwnLine(); err != nil {
 		return err
 	}
-	if _, err := r.readMember(false); err != nil {
+	if _, _, err := r.readMember(false); err != nil {
 		return err
 	}
 	d, err := r.buildDatabase()

@@ -19,7 +19,7 @@ func (r filesRestore) run() error {
 	if err := r.chooseLine(); err != nil {
 		return err
 	}
-	if _, err := r.readMember(false); err != nil {
+	if _, _, err := r.readMember(false); err != nil {
 		return err
 	}
 
