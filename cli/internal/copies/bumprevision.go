@@ -64,7 +64,12 @@ func restoringOf(c *cli.Context, database string) server.Restoring {
 	bump := bumpOf(c)
 	earlier := &server.Earlier{Auto: bump.auto, Members: installedMembers(c)}
 	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
-		return readSnapshotRevision(c, place, s.Name)
+		found, err := snapshotIn(c, place, s.Name)
+		if err != nil {
+			return 0, err
+		}
+		rev, err := revisionOf(c, found.file)
+		return rev, errors.Join(err, found.removeCopy())
 	}
 	return server.Restoring{
 		Database: database, Bump: bump.by, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
@@ -83,15 +88,6 @@ func installedMembers(c *cli.Context) []server.Config {
 		return nil
 	}
 	return []server.Config{m.Config}
-}
-
-func readSnapshotRevision(c *cli.Context, place backup.Place, name string) (int64, error) {
-	s, err := snapshotIn(c, place, name)
-	if err != nil {
-		return 0, err
-	}
-	rev, err := revisionOf(c, s.file)
-	return rev, errors.Join(err, s.removeCopy())
 }
 
 // printRevisionNotes prints what the operator should know about the new revisions.
