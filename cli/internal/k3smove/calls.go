@@ -50,17 +50,6 @@ func command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func output(ctx context.Context, program string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	out, err := command(ctx, program, args...).Output()
-	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
-		lines := strings.Split(strings.TrimSpace(string(failed.Stderr)), "\n")
-		err = errors.New(lines[len(lines)-1])
-	}
-	return strings.TrimSpace(string(out)), err
-}
-
 // runLimpet runs a command of this program that copies all data, and prints its own progress and errors. If that runs
 // out of memory, this process can still roll back.
 func (b *board) runLimpet(ctx context.Context, out io.Writer, args ...string) error {
@@ -162,8 +151,16 @@ func (b *board) kubectl(ctx context.Context, args ...string) (string, error) {
 			program = path
 		}
 	}
+
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
 	kubectl := []string{"kubectl", "--kubeconfig=" + b.store.ServerFile("cred/admin.kubeconfig")}
-	return output(ctx, program, append(kubectl, args...)...)
+	out, err := command(ctx, program, append(kubectl, args...)...).Output()
+	if failed, ok := errors.AsType[*exec.ExitError](err); ok && len(failed.Stderr) > 0 {
+		lines := strings.Split(strings.TrimSpace(string(failed.Stderr)), "\n")
+		err = errors.New(lines[len(lines)-1])
+	}
+	return strings.TrimSpace(string(out)), err
 }
 
 func startAtBoot(ctx context.Context, name string, starts bool) error {

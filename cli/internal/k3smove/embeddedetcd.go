@@ -203,11 +203,6 @@ func (b *board) checkMovedData(ctx context.Context) error {
 	return err
 }
 
-func (b *board) etcdNodes(ctx context.Context) ([]string, error) {
-	nodes, err := b.kubectl(ctx, "get", "nodes", "--selector=node-role.kubernetes.io/etcd", "--output=name")
-	return strings.Fields(nodes), err
-}
-
 // releaseCommands returns the arguments of kubectl that remove the etcd role of a Node, and a finalizer that would
 // block its deletion for ever.
 func releaseCommands(node string) [][]string {

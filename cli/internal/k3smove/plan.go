@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
@@ -133,14 +134,14 @@ func (b *board) checkOnlyServer(ctx context.Context, from k3s.Source) error {
 	if from.Kind != k3s.OwnEtcd {
 		return nil
 	}
-	nodes, err := b.etcdNodes(ctx)
+	nodes, err := b.kubectl(ctx, "get", "nodes", "--selector=node-role.kubernetes.io/etcd", "--output=name")
 	if err != nil && (!b.isResumed() || b.stored.HasOthers) {
 		return fmt.Errorf("k3s must be running here and on a majority of the servers, to list its etcd members: %w. "+
 			"If another server is already migrated, run the command that limpet k3s add-node prints "+
 			"on that server", err)
 	}
 	// A server without an agent has no Node. So the Nodes decide only if etcd does not answer.
-	if err := b.findOtherEtcds(ctx); len(nodes) > 1 || !errors.Is(err, errEtcdSilent) {
+	if err := b.findOtherEtcds(ctx); len(strings.Fields(nodes)) > 1 || !errors.Is(err, errEtcdSilent) {
 		return err
 	}
 	return nil
