@@ -195,13 +195,11 @@ func listenAddresses(ctx context.Context, host string) ([]string, error) {
 	var own []string
 	if host != "" {
 		ips, err := net.DefaultResolver.LookupHost(ctx, host)
-		if err != nil {
-			return nil, err
+		listensOnAll := slices.ContainsFunc(ips, func(ip string) bool { return net.ParseIP(ip).IsUnspecified() })
+		if err != nil || !listensOnAll {
+			return ips, err
 		}
 		own = ips
-	}
-	if host != "" && !slices.ContainsFunc(own, func(ip string) bool { return net.ParseIP(ip).IsUnspecified() }) {
-		return own, nil
 	}
 	all, err := net.InterfaceAddrs()
 	for _, a := range all {
