@@ -17,6 +17,7 @@ import (
 	"limpet/api/console"
 	"limpet/api/ops"
 	"limpet/cli/connect"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/localnet"
 	"limpet/server"
@@ -48,10 +49,7 @@ func runConsole(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, way)
-	}
-	return way.print(c.App.Writer)
+	return program.PrintWith(c, way, printConsoleWay)
 }
 
 // sshLogin says how another machine reaches this one with ssh.
@@ -156,7 +154,7 @@ restart it. If you used install.sh, run as root:
 To give your browser a certificate instead, see limpet help security/browsers.
 `
 
-func (way *consoleWay) print(w io.Writer) error {
+func printConsoleWay(w io.Writer, way *consoleWay) error {
 	if way.NeedsCertificate {
 		_, err := io.WriteString(w, consoleCertificateHint)
 		return err

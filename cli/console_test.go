@@ -25,7 +25,7 @@ func TestConsoleBehindCertificates(t *testing.T) {
 		}
 
 		var text strings.Builder
-		if err := way.print(&text); err != nil {
+		if err := printConsoleWay(&text, way); err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(text.String(), way.URL) != c.wantAddress || way.NeedsCertificate == c.wantAddress {
@@ -56,7 +56,7 @@ func TestConsoleWays(t *testing.T) {
 			t.Fatal(err)
 		}
 		var text strings.Builder
-		err = way.print(&text)
+		err = printConsoleWay(&text, way)
 		isRight := strings.TrimPrefix(way.Tunnel, "ssh -N -L ") == c.tunnel && way.URL == c.url
 		if err != nil || !isRight || !strings.Contains(text.String(), c.text) {
 			t.Errorf("%+v: got %v and:\n%s", c, err, &text)

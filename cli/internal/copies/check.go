@@ -13,6 +13,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -111,11 +112,7 @@ func checkMember(c *cli.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
-	if c.String("output") == "json" {
-		err = printer.JSON(c.App.Writer, checked)
-	} else {
-		err = printChecked(c.App.Writer, checked)
-	}
+	err = program.PrintWith(c, checked, printChecked)
 	if err == nil && len(checked.Findings) > 0 {
 		return cmdline.ExitCode(exitDamaged)
 	}

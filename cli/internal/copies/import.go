@@ -20,6 +20,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/lazy"
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/member/settings"
@@ -201,7 +202,7 @@ func runImport(c *cli.Context, version, file string, open func(*importFolder) (m
 		report.DataDir, report.ClusterID, report.MemberID, report.MemberRevision = dir, made.ClusterID, made.MemberID, made.Revision
 		report.RevisionNotes, report.RevisionWarnings = made.Notes, made.Warnings
 	}
-	return printImport(c.App.Writer, report, c.String("output"))
+	return program.PrintWith(c, report, printImport)
 }
 
 // copySource builds a database with as much of src as the quota allows. With --dry-run, it only reads.
@@ -234,10 +235,7 @@ func copySource(c *cli.Context, src migrate.Source, file string, progress migrat
 	return s, err
 }
 
-func printImport(w io.Writer, r importReport, output string) error {
-	if output == "json" {
-		return printer.JSON(w, r)
-	}
+func printImport(w io.Writer, r importReport) error {
 	if os.Getenv("INSTALL_LIMPET_BRIEF") != "" { // limpet k3s setup reports the success
 		printRevisionNotes(w, r.Summary.Notes, r.RevisionWarnings)
 		return nil

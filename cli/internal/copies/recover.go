@@ -143,7 +143,7 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 	if err := cmp.Or(err, context.Cause(c.Context)); err != nil { // after a signal, no member has answered
 		return nil, err
 	}
-	if err := printSurvey(c.App.Writer, survey, c.String("output")); err != nil {
+	if err := program.PrintWith(c, survey, printSurvey); err != nil {
 		return nil, err
 	}
 	if err := checkQuorumIsLost(survey, r.Unfinished()); err != nil || c.Bool("dry-run") {
@@ -223,10 +223,7 @@ func (r *recovered) printNextSteps(w io.Writer, isK3s bool) error {
 	return err
 }
 
-func printSurvey(w io.Writer, s *server.Survey, output string) error {
-	if output == "json" {
-		return printer.JSON(w, s)
-	}
+func printSurvey(w io.Writer, s *server.Survey) error {
 	best := s.Best()
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintf(tw, "cluster %s\nMEMBER\tID\tLAST TERM\tLAST INDEX\t\n", s.Cluster)

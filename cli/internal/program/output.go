@@ -60,3 +60,11 @@ func TextWriter(c *cli.Context) io.Writer {
 	}
 	return c.App.Writer
 }
+
+// PrintWith is PrintResult for a result whose text has a function of its own.
+func PrintWith[T any](c *cli.Context, result T, printText func(io.Writer, T) error) error {
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, result)
+	}
+	return printText(c.App.Writer, result)
+}

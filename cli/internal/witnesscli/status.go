@@ -13,6 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
 	"limpet/witness"
@@ -34,10 +35,7 @@ func witnessStatusCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if c.String("output") == "json" {
-				return printer.JSON(c.App.Writer, s)
-			}
-			return printWitnessStatus(c.App.Writer, s)
+			return program.PrintWith(c, s, printWitnessStatus)
 		},
 	}
 }
