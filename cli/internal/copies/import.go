@@ -236,7 +236,7 @@ func copySource(c *cli.Context, src migrate.Source, file string, progress migrat
 }
 
 func printImport(w io.Writer, r importReport) error {
-	if os.Getenv("INSTALL_LIMPET_BRIEF") != "" { // limpet k3s setup reports the success
+	if installerIsBrief() { // limpet k3s setup reports the success
 		printRevisionNotes(w, r.Summary.Notes, r.RevisionWarnings)
 		return nil
 	}
@@ -246,7 +246,7 @@ func printImport(w io.Writer, r importReport) error {
 		return err
 	}
 	_, _ = fmt.Fprintf(w, "both sides were compared and are the same: SHA-256 %s\n", r.Hash)
-	if os.Getenv("INSTALL_LIMPET_STARTS") == "" { // otherwise limpet k3s setup starts the member
+	if !installerStarts() { // otherwise limpet k3s setup starts the member
 		_, _ = fmt.Fprintf(w, "%s is cluster %s of one member, at revision %d; start it with %s\n",
 			r.DataDir, r.ClusterID, r.MemberRevision, shell.Line("limpet", "server", "--data-dir", r.DataDir))
 	}

@@ -95,7 +95,7 @@ func RestoreBackupCommand(version string) *cli.Command {
 
 // restore chooses the job. No later step asks for it again.
 func restore(c *cli.Context, version string) error {
-	r := &backupRestore{c: c, source: c.String("from"), cluster: c.String("cluster"), installer: readInstaller()}
+	r := &backupRestore{c: c, source: c.String("from"), cluster: c.String("cluster")}
 	config, err := readConfigRestore(c, &r.result, &r.written)
 	if err != nil {
 		return err
@@ -131,20 +131,16 @@ func restore(c *cli.Context, version string) error {
 	return cmdline.CancelOnSignal(func(*cli.Context) error { return job() })(c)
 }
 
-// installer has what install.sh says in its variables. Released scripts set them.
-type installer struct {
-	isRestoring bool // it has checked that the machine has no service
-	starts      bool // it starts the member, and says how others join
-	isBrief     bool // it also says what comes next
-}
+// The next three functions read what install.sh says in its variables. Released scripts set them.
 
-func readInstaller() installer {
-	return installer{
-		isRestoring: os.Getenv("INSTALL_LIMPET_STEP") == "restore",
-		starts:      os.Getenv("INSTALL_LIMPET_STARTS") != "",
-		isBrief:     os.Getenv("INSTALL_LIMPET_BRIEF") != "",
-	}
-}
+// installerRestores reports whether install.sh calls, and has checked that the machine has no service.
+func installerRestores() bool { return os.Getenv("INSTALL_LIMPET_STEP") == "restore" }
+
+// installerStarts reports whether the caller starts the member, and says how others join.
+func installerStarts() bool { return os.Getenv("INSTALL_LIMPET_STARTS") != "" }
+
+// installerIsBrief reports whether the caller also says what comes next.
+func installerIsBrief() bool { return os.Getenv("INSTALL_LIMPET_BRIEF") != "" }
 
 // restoreSnapshot is the job for a source that is one file. b may be nil.
 func (r *backupRestore) restoreSnapshot(b *board) error {
@@ -159,14 +155,13 @@ func (r *backupRestore) restoreSnapshot(b *board) error {
 // backupRestore has the state and the steps that the jobs of limpet restore share. A job is a type whose method run
 // lists its steps: filesRestore, directoryRestore, nodeRestore or machineRestore.
 type backupRestore struct {
-	c         *cli.Context
-	cfg       server.Config
-	installer installer
-	target    archive.Target
-	files     fileRules
-	keys      archive.RecoveryKeys
-	result    restoreResult
-	written   undoLog
+	c       *cli.Context
+	cfg     server.Config
+	target  archive.Target
+	files   fileRules
+	keys    archive.RecoveryKeys
+	result  restoreResult
+	written undoLog
 
 	source, cluster string // the backup destination, and the chosen cluster in it; each may be empty
 
@@ -389,11 +384,11 @@ func (r *backupRestore) printResult() error {
 	switch {
 	case r.result.Restored == nil:
 		return nil
-	case r.installer.isBrief:
+	case installerIsBrief():
 		printRevisionNotes(w, r.result.Notes, r.result.Warnings)
 		return nil
 	}
-	return printRestored(r.c, r.cfg, *r.result.Restored, false, r.installer)
+	return printRestored(r.c, r.cfg, *r.result.Restored, false)
 }
 
 func (r *backupRestore) print(w io.Writer, verb string) {

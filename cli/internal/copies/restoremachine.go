@@ -33,7 +33,7 @@ func (r machineRestore) run() error {
 	if err := r.mergeSettings(); err != nil {
 		return err
 	}
-	if r.installer.isRestoring && hasWholeMember(r.cfg.DataDir) {
+	if installerRestores() && hasWholeMember(r.cfg.DataDir) {
 		return r.runAroundData()
 	}
 	if err := r.checkDataDir(); err != nil {
@@ -54,7 +54,7 @@ func (r machineRestore) run() error {
 		return err
 	}
 
-	isService := r.installer.isRestoring && r.config.file == connect.InstalledConfigFile
+	isService := installerRestores() && r.config.file == connect.InstalledConfigFile
 	r.files.isNewK3sCard = isService && r.restoresK3s()
 	if err := r.restoreFiles(d.filesRev); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
 	err := checkSite(c, cfg, restoring)
-	isForService := r.installer.starts || r.config.file == connect.InstalledConfigFile
+	isForService := installerStarts() || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
 			"or see limpet help restore/rehearse-a-restore")

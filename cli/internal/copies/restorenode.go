@@ -63,7 +63,7 @@ func (r nodeRestore) run() error {
 	if r.c.String("output") == "json" {
 		return printer.JSON(r.c.App.Writer, r.result)
 	}
-	return printRestored(r.c, r.cfg, restored, true, r.installer)
+	return printRestored(r.c, r.cfg, restored, true)
 }
 
 // chooseOwnLine is chooseLine, but refuses another cluster unless a source, --cluster or the cluster's name has chosen

@@ -108,7 +108,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		if c.String("output") == "json" {
 			return printer.JSON(c.App.Writer, out)
 		}
-		return printRestored(c, cfg, out, b != nil, readInstaller())
+		return printRestored(c, cfg, out, b != nil)
 	})
 }
 
@@ -156,7 +156,7 @@ func makeMember(c *cli.Context, cfg server.Config, r server.Restoring, logLevel 
 }
 
 // printRestored prints the result, and what to do next.
-func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStarted bool, by installer) error {
+func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStarted bool) error {
 	w := c.App.Writer
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
 	printRevisionNotes(w, r.Notes, r.Warnings)
@@ -184,7 +184,7 @@ func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStart
 			strings.Join(others, " and "), r.ClusterID)
 		return err
 	}
-	if by.starts {
+	if installerStarts() {
 		return nil
 	}
 	text := "Start it as before. Members that join it need an empty data directory and its token:\n" +
