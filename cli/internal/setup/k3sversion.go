@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os/exec"
 	"strings"
 	"time"
 
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/lazy"
 	"limpet/cli/internal/program"
 )
@@ -39,14 +39,12 @@ func warnOfK3sVersion(ctx context.Context, w io.Writer, endpoint string) {
 func k3sVersion(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, k3sVersionTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "k3s", "--version")
-	cmd.WaitDelay = time.Second // for processes that k3s has started
-	out, _ := cmd.Output()      // without output, the version is not known
-	found := k3sVersionLine().FindSubmatch(out)
+	out, _ := change.Output(ctx, "k3s", "--version") // without output, the version is not known
+	found := k3sVersionLine().FindStringSubmatch(out)
 	if found == nil {
 		return ""
 	}
-	return string(found[1])
+	return found[1]
 }
 
 // supportsSocketFiles reports whether a version of k3s is known to take a socket file as datastore.
