@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
-	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
@@ -96,11 +95,8 @@ func configFilePath(c *cli.Context) (string, error) {
 	if c.IsSet("file") {
 		return c.String("file"), nil
 	}
-	if file := os.Getenv("LIMPET_CONFIG_FILE"); file != "" {
-		return file, nil
-	}
-	file := connect.InstalledConfigFile
-	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
+	file := change.InstalledFile()
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) && os.Getenv("LIMPET_CONFIG_FILE") == "" {
 		return "", cmdline.NewUsageError(fmt.Errorf("--file is missing, and %s does not exist; see %s --help", file, cmdline.CommandPath(c)))
 	}
 	return file, nil
