@@ -8,6 +8,7 @@ import (
 	"slices"
 	"syscall"
 
+	"limpet/cli/internal/change"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/safefile"
@@ -156,22 +157,16 @@ func (folder *importFolder) close() error {
 
 // contains reports whether a file is in the folder, also if its path leads through links.
 func (folder *importFolder) contains(file string) bool {
-	here, err := os.Stat(folder.path)
-	if err != nil {
-		return false
-	}
 	at, err := filepath.EvalSymlinks(file)
 	if err == nil {
 		at, err = filepath.Abs(at)
 	}
-	for ; err == nil; at = filepath.Dir(at) {
-		var info os.FileInfo
-		if info, err = os.Stat(at); err == nil && os.SameFile(info, here) {
-			return true
-		}
-		if at == filepath.Dir(at) {
-			break
-		}
+	if err != nil {
+		return false
 	}
-	return false
+
+	for at != filepath.Dir(at) && !change.IsSameFile(at, folder.path) {
+		at = filepath.Dir(at)
+	}
+	return change.IsSameFile(at, folder.path)
 }
