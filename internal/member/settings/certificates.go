@@ -68,15 +68,10 @@ func ServerNames(c *Config) []string {
 	for _, s := range slices.Concat(ClientURLs(c), c.AdvertiseClientURLs) {
 		u, err := url.Parse(s)
 		switch {
-		case err != nil:
-			continue
+		case err != nil: // not a URL, so it has no name
 		case clientport.IsSocket(u):
 			names = append(names, path.Base(clientport.SocketPath(u))) // which etcd's client expects
-			continue
-		case u.Hostname() == "":
-			continue
-		}
-		if ip := net.ParseIP(u.Hostname()); ip == nil || !ip.IsUnspecified() {
+		case u.Hostname() != "" && !net.ParseIP(u.Hostname()).IsUnspecified():
 			names = append(names, u.Hostname())
 		}
 	}
