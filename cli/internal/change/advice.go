@@ -91,12 +91,10 @@ func (c installation) warnOfDifferences(r *cluster.Report) {
 	}
 }
 
-func (c installation) expectsOthers() bool { return c.old.BootstrapExpect > 1 || searches(c.old) }
-
 // warnIfApart is for a member that has run alone, has data, and was now told to join others: it stays alone. It takes
 // some seconds until it has seen them.
 func (c installation) warnIfApart(ctx context.Context, report func() *cluster.Report) {
-	if installer("FIRST") != "" || installer("STARTED") == "" || !c.expectsOthers() {
+	if installer("FIRST") != "" || installer("STARTED") == "" || !ExpectsOthers(&c.old) {
 		return
 	}
 	for range 20 {
@@ -137,6 +135,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 	token, _, _ := strings.Cut(string(text), "\n")
 	// A brief output ends with the command to type next. For a founder, that is the one for the next node.
 	ofK3s, _ := os.ReadFile(installer("K3S_NEXT")) // only a brief limpet k3s setup writes it
+
 	mayGrow := token != "" && !c.hasFailedToJoin(r) && r.Waiting != finding.WaitsForAuth // a new node would be open
 	needsFounders := c.old.BootstrapExpect > 1 && c.waitsToJoin(r) && r.Waiting != finding.WaitsForForming
 	if needsFounders {
@@ -148,7 +147,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 		c.printNextBoard(r, token)
 		return
 	}
-	usesAddNode := len(ofK3s) > 0 && (k3s.Installed().HasServer() || !c.expectsOthers()) // limpet k3s add-node
+	usesAddNode := len(ofK3s) > 0 && (k3s.Installed().HasServer() || !ExpectsOthers(&c.old)) // limpet k3s add-node
 	if mayGrow && !usesAddNode {
 		c.printNextBoard(r, token)
 	}
@@ -179,7 +178,7 @@ func (c installation) printNextSteps(r *cluster.Report) {
 // only on a terminal, since other outputs are stored.
 func (c installation) printNextBoard(r *cluster.Report, token string) {
 	flags, boards := c.nextBoardFlags()
-	expectsOthers := c.expectsOthers()
+	expectsOthers := ExpectsOthers(&c.old)
 	switch {
 	case r.Waiting == finding.WaitsForForming:
 		return

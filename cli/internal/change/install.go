@@ -77,6 +77,9 @@ func hasMember(dir string) bool { return datadir.HasFiles(dir) == nil }
 // searches reports whether a member with these settings looks for a cluster to join.
 func searches(cfg server.Config) bool { return len(cfg.Join) > 0 || cfg.Discover }
 
+// ExpectsOthers reports whether a member with these settings looks for a cluster, or waits for other founders.
+func ExpectsOthers(cfg *server.Config) bool { return cfg.BootstrapExpect > 1 || searches(*cfg) }
+
 // peerKeys are the settings with which members find or trust each other as in etcd. Such members may have no token.
 var peerKeys = []string{
 	"listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state", "discovery",

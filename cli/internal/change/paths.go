@@ -57,7 +57,7 @@ func setPaths(s *systemd.Service, c *cli.Context, cfg server.Config) {
 		writes = append(writes, writableForBackup(place))
 	}
 	// Another member may enable the backup.
-	if cfg.TokenFile != "" || cfg.K3s || searches(cfg) || cfg.BootstrapExpect > 1 {
+	if cfg.TokenFile != "" || cfg.K3s || ExpectsOthers(&cfg) {
 		writes = append(writes, "/mnt", "/media")
 	}
 	s.SendsFiles = len(cfg.Backup.Include) > 0 || cfg.K3s

@@ -83,12 +83,7 @@ func (b *board) isAlone() bool {
 	if b.report.Leader != "" {
 		return len(b.report.Members) == 1
 	}
-	return len(b.report.Members) <= 1 && !b.seeksOthers()
-}
-
-func (b *board) seeksOthers() bool {
-	cfg := b.member.Config
-	return len(cfg.Join) > 0 || cfg.Discover || cfg.BootstrapExpect > 1
+	return len(b.report.Members) <= 1 && !change.ExpectsOthers(b.member.Config)
 }
 
 func (b *board) isResumed() bool { return b.stored != nil && !b.stored.Done }

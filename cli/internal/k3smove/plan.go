@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/printer"
 	"limpet/internal/shell"
@@ -165,7 +166,7 @@ func (b *board) checkReplaceable(ctx context.Context) error {
 	keys, err := firstKey(ctx, "", 0)
 	if err != nil || !b.member.Running || len(keys.Kvs) > 0 {
 		empty := b.node.Service.Command("stop") + " && limpet member erase --data-dir " + shell.Word(dir)
-		if b.seeksOthers() { // the emptied member would wait for them
+		if change.ExpectsOthers(b.member.Config) { // the emptied member would wait for them
 			empty += " && " + stayAloneLine
 		}
 		if len(b.heldData(ctx).Bootstrap) > 0 {
