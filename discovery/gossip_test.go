@@ -516,8 +516,8 @@ func testAPartitionHealsByItself(t *testing.T, world *sim.Network) {
 		t.Fatal(err)
 	}
 	testtime.Until(t, "a to be dead at b", func() bool { return peerOf(b, 1).Status == Dead })
-	if _, err := a.replaceList(a.advertised()); err != nil {
-		t.Fatal(err)
+	if !a.replaceList(a.advertised()) {
+		t.Fatal("memberlist was not replaced")
 	}
 	a.table.markUnseenDead() // marks b as dead, unless a has found it already
 	testtime.Until(t, "b at a", hasPeer(a, 2, Alive, b.Addr()))

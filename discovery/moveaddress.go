@@ -67,12 +67,7 @@ func (g *Gossip) changeAddr(joining []netip.AddrPort) {
 	if next == addr.Addr() && !down {
 		return
 	}
-	moved, err := g.replaceList(netip.AddrPortFrom(next, g.bind.Port()))
-	if err != nil {
-		g.log.Error("gossip is interrupted; trying again", "error", err)
-		return
-	}
-	if moved {
+	if g.replaceList(netip.AddrPortFrom(next, g.bind.Port())) {
 		g.log.Info("gossip address has changed", "from", addr.String(), "to", g.Addr())
 		g.rejoin()
 	}
@@ -88,12 +83,7 @@ func (g *Gossip) checkID() {
 	if !due {
 		return
 	}
-	moved, err := g.replaceList(addr)
-	if err != nil {
-		g.log.Error("gossip is interrupted; trying again", "error", err)
-		return
-	}
-	if moved {
+	if g.replaceList(addr) {
 		g.log.Debug("gossip continues under another name", "member", id)
 		g.rejoin()
 	}
@@ -101,12 +91,12 @@ func (g *Gossip) checkID() {
 
 // replaceList replaces memberlist by one with another name, and maybe another address. memberlist
 // cannot change the address that it advertises, and others would not accept a new one for a live
-// node.
-func (g *Gossip) replaceList(to netip.AddrPort) (bool, error) {
+// node. It reports whether the new one runs, and logs a failure.
+func (g *Gossip) replaceList(to netip.AddrPort) bool {
 	g.replacing <- struct{}{}
 	defer func() { <-g.replacing }()
 	if g.closed {
-		return false, nil
+		return false
 	}
 	g.updating <- struct{}{} // an Update must reach the new list
 	defer func() { <-g.updating }()
@@ -124,7 +114,12 @@ func (g *Gossip) replaceList(to netip.AddrPort) (bool, error) {
 		g.self.Peer = netip.AddrPortFrom(to.Addr(), at.Port()).String() // or peers would first use the old network
 	}
 	g.mu.Unlock()
-	return true, g.openList(epoch, to)
+
+	err := g.openList(epoch, to)
+	if err != nil {
+		g.log.Error("gossip is interrupted; trying again", "error", err)
+	}
+	return err == nil
 }
 
 // rejoin exchanges states with all known peers after the name of this process has changed.
