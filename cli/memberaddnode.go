@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
@@ -11,6 +12,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
+	"limpet/internal/finding"
 	"limpet/server"
 )
 
@@ -39,6 +41,9 @@ func memberAddNode(c *cli.Context, _ []string) error {
 	}
 	if report.Leader == "" {
 		return errors.New("the cluster has no leader, so no node can join: run limpet doctor")
+	}
+	if slices.ContainsFunc(report.Findings, finding.AuthLost.Matches) {
+		return errors.New("the cluster has lost authentication, so a new node would serve everyone: run limpet doctor")
 	}
 	ch, err := change.Begin(change.InstalledFile(), io.Discard, io.Discard)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"limpet/cluster/internal/report"
+	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/point"
 	"limpet/internal/site"
@@ -101,6 +102,10 @@ func (l *localMember) Identity() Identity {
 
 // WaitingFor returns what this member waits for, in words; empty if it waits for nothing.
 func (l *localMember) WaitingFor() string {
+	if waits := l.cfg.Site.WaitsForAuth; waits != nil && waits() {
+		return finding.WaitsForAuth
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.waitingFor

@@ -4,66 +4,69 @@ import (
 	"context"
 	"os"
 
-	"limpet/internal/finding"
 	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
 )
 
+// authGuard keeps the member's authmark.Mark, and holds clients back if new data has lost authentication.
+type authGuard struct{ *replica }
+
 // hasLostAuth reports whether authentication is off only because other data has replaced the member's own.
-func (r *replica) hasLostAuth() bool {
-	if r.node.Rules().Enabled() {
-		return false
-	}
-	mark := authmark.Read(r.dir.Path())
-	return mark.State == authmark.On && mark.Cluster != datadir.FormatID(r.clusterID())
+func (g authGuard) hasLostAuth() bool {
+	return !g.node.Rules().Enabled() && authmark.Read(g.dir.Path()).WasOnOutside(datadir.FormatID(g.clusterID()))
 }
 
-// waitsForAuth reports whether the member must not begin to serve, since it would be more open than before.
-func (r *replica) waitsForAuth() bool {
-	return !wait.IsClosed(r.life.servingLocal) && settings.HasClientPort(&r.cfg.Config) && r.hasLostAuth()
+// holdsClients reports whether the member must not begin to serve, since it would be more open than before.
+func (g authGuard) holdsClients() bool {
+	return !wait.IsClosed(g.life.servingLocal) && settings.HasClientPort(&g.cfg.Config) && g.hasLostAuth()
+}
+
+// waitsForAuth is holdsClients for a member that has caught up. Until then, authentication may still arrive.
+func (b *builtServices) waitsForAuth() bool {
+	s := b.caughtUp()
+	return s != nil && s.auth.holdsClients()
 }
 
 // awaitAuth ends when a client of another member has turned authentication on, or an operator has deleted the mark. The
 // member votes meanwhile.
 func (s *Server) awaitAuth(ctx context.Context) error {
-	r := s.built.Load().replica
-	if r.waitsForAuth() {
+	g := s.built.Load().auth
+	if g.holdsClients() {
 		f := settings.AuthLostFinding(&s.cfg.Config, "this member")
 		s.log.Warn(f.Text, "finding", f.ID, "remedy", f.Remedy+" "+f.Command)
-		setStage(s.cfg.Doing, "waiting: "+finding.WaitsForAuth, nil)
 	}
 
-	err := s.life.awaitStage(ctx, func() bool { return !r.waitsForAuth() })
-	wait.Signal(r.rulesChanged) // the mark may be gone
+	err := s.life.awaitStage(ctx, func() bool { return !g.holdsClients() })
+	wait.Signal(g.rulesChanged) // the mark may be gone
 	return err
 }
 
-// keepAuthMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.
-func (r *replica) keepAuthMark(ctx context.Context) {
-	if !wait.For(ctx.Done(), r.node.Ready()) {
+// keepMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.
+func (g authGuard) keepMark(ctx context.Context) {
+	if !wait.For(ctx.Done(), g.node.Ready()) {
 		return
 	}
 
-	r.updateAuthMark()
-	for wait.For(ctx.Done(), r.rulesChanged) {
-		r.updateAuthMark()
+	g.updateMark()
+	for wait.For(ctx.Done(), g.rulesChanged) {
+		g.updateMark()
 	}
-	r.updateAuthMark() // the last change may have come together with the stop
+	g.updateMark() // the last change may have come together with the stop
 }
 
-func (r *replica) updateAuthMark() {
+func (g authGuard) updateMark() {
 	mark := authmark.Mark{State: authmark.Off}
-	if r.node.Rules().Enabled() {
-		mark = authmark.Mark{State: authmark.On, Cluster: datadir.FormatID(r.clusterID())}
+	if g.node.Rules().Enabled() {
+		mark = authmark.Mark{State: authmark.On, Cluster: datadir.FormatID(g.clusterID())}
 	}
-	if r.hasLostAuth() || mark == authmark.Read(r.dir.Path()) {
+	if g.hasLostAuth() || mark == authmark.Read(g.dir.Path()) {
 		return
 	}
 
-	if err := mark.Save(r.dir.Path()); err != nil {
-		_ = os.Remove(r.dir.File(authmark.FileName)) // no mark is better than a wrong one; this needs no free space
-		r.log.Warn("could not record whether authentication is on; the next start tries again", "error", err)
+	if err := mark.Save(g.dir.Path()); err != nil {
+		_ = os.Remove(g.dir.File(authmark.FileName)) // no mark is better than a wrong one; this needs no free space
+		g.log.Warn("could not record whether authentication is on; the next start tries again", "error", err)
 	}
 }

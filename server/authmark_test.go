@@ -61,7 +61,8 @@ func startWithLostAuth(t *testing.T, cfg Config) (finish func() *member) {
 
 	testtime.Until(t, "the finding auth-lost", func() bool {
 		r, err := adminOf(t, cfg.DataDir).Report(t.Context())
-		return err == nil && slices.ContainsFunc(r.Findings, finding.AuthLost.Matches)
+		isWaiting := err == nil && r.Waiting == finding.WaitsForAuth
+		return isWaiting && slices.ContainsFunc(r.Findings, finding.AuthLost.Matches)
 	})
 	wantNoAnswers(t, cfg.ListenClientURLs[0])
 
@@ -204,5 +205,41 @@ func testMarkThatCannotBeWrittenIsRemoved(t *testing.T) {
 	m.stop()
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("got the mark %+v and %v, want no file", authmark.Read(m.cfg.DataDir), err)
+	}
+}
+
+func TestSalvageOfAnEarlierRelease(t *testing.T) {
+	for name, c := range map[string]struct {
+		scheme, host   string
+		hasMark, waits bool
+	}{
+		"network":                    {scheme: "http", host: "10.0.0.1", waits: true},
+		"loopback":                   {scheme: "http", host: "127.0.0.1"},
+		"certificates":               {scheme: "https", host: "10.0.0.1"},
+		"known to have had no users": {scheme: "http", host: "10.0.0.1", hasMark: true},
+	} {
+		runSimulated(t, name, func(t *testing.T) {
+			cfg := newConfig(t)
+			url := strings.Replace(freeURL(t), "http://127.0.0.1", c.scheme+"://"+c.host, 1)
+			cfg.ListenClientURLs = append(cfg.ListenClientURLs, url)
+			cfg.AutoTLS = c.scheme == "https"
+			cfg.ClientTLS.ClientAuth = cfg.AutoTLS
+
+			d := newDamagedMember(t, cfg, nil)
+			d.zero(datadir.DatabaseFile)
+			d.remove("raft")
+			if !c.hasMark {
+				d.remove(authmark.FileName)
+			}
+			mustDo(t, errorOf(Salvage(t.Context(), cfg, Salvaging{}, slog.New(slog.DiscardHandler))))
+
+			if !c.waits {
+				start(t, cfg).put("key", "value")
+				return
+			}
+			finish := startWithLostAuth(t, cfg)
+			d.remove(authmark.FileName)
+			finish().put("key", "value")
+		})
 	}
 }

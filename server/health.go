@@ -50,11 +50,12 @@ func (h *healthReader) health() *cluster.Health {
 		out.DatabaseBytes = r.store.Stats().Size
 		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())
 		out.ServesK3s = out.ServesK3s || h.cfg.K3s
-		if !r.node.Rules().Enabled() && !r.waitsForAuth() {
+		if !r.node.Rules().Enabled() {
 			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
 		}
 	}
-	if s := h.built.caughtUp(); s != nil && s.replica.waitsForAuth() {
+	if h.built.waitsForAuth() {
+		out.OpenURLs = nil
 		out.Findings = append(out.Findings, settings.AuthLostFinding(&h.cfg.Config, finding.ThisMember))
 	}
 	if len(out.OpenURLs) > 0 {

@@ -170,6 +170,7 @@ func (p *peering) newLocal(
 	cfg.Site = c.SiteSettings()
 	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.revision
 	cfg.Site.OnNeighbour = p.onNeighbour
+	cfg.Site.WaitsForAuth = built.waitsForAuth
 	if p.tokens != nil { // else the interfaces must be nil
 		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}

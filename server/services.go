@@ -25,6 +25,7 @@ type services struct {
 	env     *environment
 	state   *appliedState
 	replica *replica
+	auth    authGuard
 
 	api        *api.Server
 	streams    *api.Streams
@@ -54,7 +55,7 @@ func (b *builtServices) caughtUp() *services {
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
 	s := &services{
-		env: r.environment, state: r.appliedState, replica: r,
+		env: r.environment, state: r.appliedState, replica: r, auth: authGuard{r},
 		grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
 		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
@@ -119,7 +120,7 @@ func (r *replica) newAPI() *api.Server {
 // healthRead reads a key for the health endpoints.
 func (s *services) healthRead(ctx context.Context, serializable bool) error {
 	if !serializable {
-		if s.replica.waitsForAuth() {
+		if s.auth.holdsClients() {
 			return errNotServing
 		}
 		if !wait.IsClosed(s.env.life.serving) && s.replica.dir.Identity().Imported {
@@ -169,7 +170,7 @@ func (s *services) runBackground(p *peering) error {
 	run(s.state.local.TrackContacts)
 	run(func(ctx context.Context) { s.state.local.AgreeOnHold(ctx, s.replica.setHoldLimit) })
 	run(s.state.local.CallWitness)
-	run(s.replica.keepAuthMark)
+	run(s.auth.keepMark)
 	run(s.comparison.runRebuilds)
 	run(func(ctx context.Context) { s.replica.runScrub(ctx, p.tokens) })
 	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
@@ -220,7 +221,7 @@ func (s *services) serveWithoutLeader(logged bool) bool {
 	st, applied := s.replica.node.Status(), s.state.store.Applied()
 	switch {
 	case s.replica.isReplacing(), s.replica.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
-	case s.replica.waitsForAuth():
+	case s.auth.holdsClients():
 	case applied > 0:
 		if s.serveGRPC() {
 			s.env.log.Warn("no leader: this member only serves serializable reads, "+

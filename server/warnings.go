@@ -76,14 +76,10 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 
 // warnOfPlainPeers warns if members speak to other machines without TLS.
 func warnOfPlainPeers(c *settings.Start, log *finding.Log) {
-	for _, text := range c.ExplicitPeerURLs() {
-		if u, err := url.Parse(text); err != nil || clientport.IsSocket(u) || settings.IsLoopback(u.Hostname()) {
-			continue
-		}
+	if remote := settings.RemoteURLs(c.ExplicitPeerURLs()); len(remote) > 0 {
 		log.Raise(finding.PlainPeers, "peer traffic is not encrypted: "+
 			"anyone on the network between the members can read and change all data; "+
-			"give all members the same token, and https peer URLs", "peer-url", text)
-		return
+			"give all members the same token, and https peer URLs", "peer-url", remote[0])
 	}
 }
 

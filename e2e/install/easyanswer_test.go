@@ -112,8 +112,11 @@ func TestRestoreOpensNoPort(t *testing.T) {
 
 	first.typeLine("sudo limpet restore /root/early.db --force")
 	checkSays(t, second.Must(anonymousWrite(first)), "Failed to connect")
+	first.waitFinding("auth-lost")
 	rebootWithoutWaiting(first)
+	first.waitOutput("systemctl status limpet || true", "for authentication")
 	first.checkServesNobody(second)
+	checkSays(t, first.typeRefused("sudo limpet member add-node"), "lost authentication")
 	checkSays(t, first.typeLine("sh install.sh"), "auth enable")
 	checkSays(t, second.typeLine("sudo limpet member rejoin"), "auth enable", "has joined")
 	second.checkServesNobody(first)
@@ -127,8 +130,9 @@ func TestInstallerRestoresNoOpenMember(t *testing.T) {
 	t.Parallel()
 	all := newPlainBoards(t, 2)
 	old, spare := all[0], all[1]
-	old.typeLine(installOpen)
-	key := "LIMPET_RECOVERY_KEY=" + recoveryKeyPattern.FindString(old.typeLine("sudo limpet backup enable "+backupFolder))
+	old.typeLine(installOpen + ",https://0.0.0.0:2389 --auto-tls --client-cert-auth") // one closed port is not enough
+	enabled := old.typeLine("sudo limpet backup enable " + backupFolder)
+	key := "LIMPET_RECOVERY_KEY=" + recoveryKeyPattern.FindString(enabled)
 	old.Must("limpet put early 1 && limpet put early 2")
 	old.waitOutput(key+" limpet get --place "+backupFolder+" early", "2")
 	old.Must(enableAuth + " && limpet etcdctl --user root:secret put late written")

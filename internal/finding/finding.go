@@ -188,9 +188,6 @@ func OpenPort(member, url string) Finding {
 // asks for the key.
 const NeedsKey = "(--recovery-key-file)"
 
-// LoginMayBeLost begins a loss of a salvage after which the command does not start the member.
-const LoginMayBeLost = "authentication is OFF, and it is not known whether it was on"
-
 // Differences lists names by their values, such as "v1 on a and b, v2 on c". It returns "" if all have one value.
 func Differences(names map[string][]string, separator string) string {
 	if len(names) < 2 {

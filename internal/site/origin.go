@@ -118,6 +118,8 @@ type Settings struct {
 	Revision func() int64
 	// OnNeighbour is called if the member begins a cluster beside a standalone member with its token. It may be nil.
 	OnNeighbour func(name, host string)
+	// WaitsForAuth reports whether the member serves no clients, since its data has lost authentication. It may be nil.
+	WaitsForAuth func() bool
 }
 
 // Peers has a line "NAME=HOST:PORT" for each peer address of some members. Either side of a line may be empty.

@@ -256,16 +256,8 @@ func failureIn(log string) error {
 func report(ctx context.Context, dir string) *cluster.Report {
 	ctx, cancel := context.WithTimeout(ctx, shortWait)
 	defer cancel()
-	r, err := server.AdminOf(dir).Report(ctx)
-	if err != nil {
-		return new(cluster.Report)
-	}
-
-	hasLostAuth := func(f finding.Finding) bool { return finding.AuthLost.Matches(f) && f.Level == finding.Critical }
-	if slices.ContainsFunc(r.Findings, hasLostAuth) { // about another member, it is a warning
-		r.Waiting = finding.WaitsForAuth
-	}
-	return r
+	r, _ := server.AdminOf(dir).Report(ctx)
+	return cmp.Or(r, new(cluster.Report))
 }
 
 func serves(ctx context.Context, dir string) bool {

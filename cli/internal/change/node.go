@@ -45,6 +45,7 @@ func FindNode() (*Node, error) {
 	n := &Node{Config: m.Config, Service: FindService(InstalledFile())}
 	if n.Service != nil {
 		n.Config.Service.Name = n.Service.Name // it names the directory of the shared backup settings
+		n.Config.Service.OpenRC = n.Service.isOpenRC
 	}
 	return n, nil
 }

@@ -58,15 +58,21 @@ func (n *Node) StartRepaired(ctx context.Context, w io.Writer) error {
 // StartUnlessOpened starts the member on its new data, unless that has lost authentication. That is not an error, since
 // the data was replaced as asked. If something else starts such a member, it serves no clients: see package authmark.
 func (n *Node) StartUnlessOpened(ctx context.Context, w io.Writer) error {
-	wasClosed := authmark.Read(n.Config.DataDir).State == authmark.On && settings.HasClientPort(&n.Config)
-	if wasClosed && !n.HasAuth(ctx) {
-		n.explainLostAuth(w)
+	if n.WouldWaitForAuth(ctx) {
+		n.explainLostAuth(w, settings.AuthLostFinding(&n.Config, "this member"))
 		_, _ = fmt.Fprintln(w, "limpet stays stopped")
 		return nil
 	}
 
 	_, _ = fmt.Fprintln(w, "starting limpet")
 	return n.Service.Restart(ctx)
+}
+
+// WouldWaitForAuth reports whether the stopped member would serve no clients, since its data has lost authentication.
+func (n *Node) WouldWaitForAuth(ctx context.Context) bool {
+	id, _ := datadir.ReadIdentity(n.Config.DataDir) // without one, the member has no data
+	isNewData := id.InCluster() && authmark.Read(n.Config.DataDir).WasOnOutside(id.ClusterID)
+	return isNewData && settings.HasClientPort(&n.Config) && !n.HasAuth(ctx)
 }
 
 // HasAuth reports whether authentication is known to be on in the database of the stopped member.
@@ -76,18 +82,14 @@ func (n *Node) HasAuth(ctx context.Context) bool {
 
 // WarnOfLostAuth says how to go on, if the running member waits for authentication.
 func (n *Node) WarnOfLostAuth(ctx context.Context, w io.Writer) {
-	if report(ctx, n.Config.DataDir).Waiting == finding.WaitsForAuth {
-		n.explainLostAuth(w)
+	r := report(ctx, n.Config.DataDir)
+	i := slices.IndexFunc(r.Findings, finding.AuthLost.Matches) // its own is critical, and so comes first
+	if i >= 0 && r.Waiting == finding.WaitsForAuth {
+		n.explainLostAuth(w, r.Findings[i])
 	}
 }
 
-func (n *Node) explainLostAuth(w io.Writer) {
+func (n *Node) explainLostAuth(w io.Writer, f finding.Finding) {
 	n.hasLostAuth = true
-
-	cfg := n.Config
-	if n.Service != nil {
-		cfg.Service = settings.Service{Name: n.Service.Name, OpenRC: n.Service.isOpenRC}
-	}
-	f := settings.AuthLostFinding(&cfg, "this member")
 	_, _ = fmt.Fprintf(w, "%s\n%s\n    %s\n", f.Text, f.Remedy, shell.WithSudo(f.Command))
 }

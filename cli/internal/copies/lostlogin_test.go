@@ -3,7 +3,6 @@ package copies
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"limpet/internal/member/authmark"
@@ -73,16 +72,7 @@ func TestSalvageWithoutTheUsers(t *testing.T) {
 		c.configure("berlin")
 		c.backUp("a", "written")
 		c.install()
-		if out := salvage(c); strings.Contains(out, "authentication") {
-			t.Errorf("the salvage speaks of authentication:\n%s", out)
-		}
+		salvage(c)
 		c.wantServiceLog("stop kitchen", "stop k3s", "start kitchen", "start k3s")
-	})
-
-	t.Run("earlier release", func(t *testing.T) {
-		c := newCardWithLogin(t)
-		c.dropMark()
-		wantTexts(t, salvage(c), "auth enable", "systemctl start kitchen")
-		c.wantServiceLog("stop kitchen", "stop k3s")
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/member/authmark"
+	"limpet/internal/member/settings"
 	"limpet/safefile"
 	"limpet/server"
 	"limpet/sqlstore"
@@ -80,10 +81,11 @@ func (r machineRestore) run() error {
 
 // markLostAuth keeps the member from serving an earlier state without authentication, if the newest one has it. The
 // restored settings are the newest, and so have the ports that relied on it. The check reads all changes since the
-// backup's last full copy, so it is left out for a member that requires certificates, as for k3s.
+// backup's last full copy, so it is left out for a member whose ports all require certificates, as for k3s.
 func (r machineRestore) markLostAuth(d *builtDatabase) error {
 	ctx, dir := r.c.Context, r.cfg.DataDir
-	if r.target == (archive.Target{}) || r.config.doc.Value("client-cert-auth") == "true" {
+	_, merged, _ := r.config.doc.Read() // writeAndCheckKeys has checked the settings
+	if r.target == (archive.Target{}) || len(settings.OpenClientURLs(&merged)) == 0 {
 		return nil
 	}
 	r.line.Progress = nil // its line is gone

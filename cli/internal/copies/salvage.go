@@ -17,8 +17,6 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
-	"limpet/internal/member/authmark"
-	"limpet/internal/member/settings"
 	"limpet/internal/plural"
 	"limpet/server"
 )
@@ -45,10 +43,7 @@ func salvage(c *cli.Context, cfg server.Config) error {
 	if err != nil {
 		return err
 	}
-	if node != nil && mayBeOpened(node, salvaged) { // the service manager would restart a member that keeps failing
-		_, err = node.StopForRepair(c.Context, c.App.ErrWriter)
-	}
-	return errors.Join(err, printSalvaged(c, salvaged, false))
+	return printSalvaged(c, salvaged, false)
 }
 
 // salvageNode is the job for the installed member. It asks again only if the salvage seems to be a mistake.
@@ -78,21 +73,7 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	if !salvaged.Changed {
 		return errors.Join(err, resume())
 	}
-
-	if mayBeOpened(node, salvaged) {
-		if markErr := (authmark.Mark{State: authmark.On}).Save(node.Config.DataDir); markErr != nil {
-			return errors.Join(err, markErr)
-		}
-	}
 	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
-}
-
-// mayBeOpened is for a member without an authmark.Mark, whose salvage cannot tell whether authentication was ever on.
-// It reads the list of losses, since a resumed salvage has nothing else. On such weak evidence, a member that still
-// requires certificates, as for k3s, is not kept from starting.
-func mayBeOpened(node *change.Node, s server.Salvaged) bool {
-	needsNoCertificate := len(settings.OpenClientURLs(&node.Config)) > 0
-	return needsNoCertificate && strings.Contains(strings.Join(s.Losses, "\n"), finding.LoginMayBeLost)
 }
 
 // salvageMember begins again if the user types a recovery key in place of accepting a loss.

@@ -81,7 +81,7 @@ func (r *Report) assessQuorum() {
 		r.Spare = max(tolerated-len(lost), 0)
 		r.assessNextLoss(voters, lost)
 	}
-	if r.Leader != "" && r.Waiting != "" {
+	if r.Leader != "" && r.Waiting != "" && r.Waiting != finding.WaitsForAuth { // that has a finding of its own
 		r.addLine(finding.Waiting, r.Name+" is waiting "+r.Waiting)
 	}
 }

@@ -10,12 +10,10 @@ package authmark
 
 import (
 	"context"
-	"encoding/json"
 	"path/filepath"
 
 	"limpet/auth"
 	"limpet/internal/damage"
-	"limpet/safefile"
 	"limpet/sqlstore"
 )
 
@@ -48,15 +46,12 @@ func Read(dir string) (m Mark) {
 	return m
 }
 
-// Save replaces the mark of a data directory. If root calls it, the directory's owner gets the file.
-func (m Mark) Save(dir string) error {
-	owner, err := safefile.OwnerOf(dir)
-	if err != nil {
-		return err
-	}
-	object, _ := json.MarshalIndent(m, "", "  ") // it has only strings
-	return safefile.WriteFor(filepath.Join(dir, FileName), damage.Seal(object), 0o600, owner)
-}
+// Save replaces the mark of a data directory. A job that runs as root must then give the file to the directory's owner,
+// as package datadir does.
+func (m Mark) Save(dir string) error { return damage.WriteSealed(filepath.Join(dir, FileName), m) }
+
+// WasOnOutside reports whether authentication was last seen on, and not in the cluster with this ID.
+func (m Mark) WasOnOutside(cluster string) bool { return m.State == On && m.Cluster != cluster }
 
 // IsOnIn reports whether authentication is known to be on in a database or a backup, which may be damaged or missing.
 func IsOnIn(ctx context.Context, source sqlstore.Source) bool {

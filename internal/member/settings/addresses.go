@@ -43,15 +43,18 @@ func (c *Start) AdvertisedClientURLs() []string {
 	if _, port := c.OpenClientPort(); port != "" {
 		return nil
 	}
+	if remote := RemoteURLs(c.ListenClientURLs); len(remote) > 0 {
+		return remote
+	}
+	return c.AdvertiseClientURLs
+}
 
-	remote := slices.DeleteFunc(slices.Clone(c.ListenClientURLs), func(text string) bool {
+// RemoteURLs returns the URLs that other machines can reach.
+func RemoteURLs(urls []string) []string {
+	return slices.DeleteFunc(slices.Clone(urls), func(text string) bool {
 		u, err := url.Parse(text)
 		return err != nil || clientport.IsSocket(u) || IsLoopback(u.Host)
 	})
-	if len(remote) == 0 {
-		return c.AdvertiseClientURLs
-	}
-	return remote
 }
 
 // OpenClientPort returns the scheme and port of a client URL on all interfaces; both are empty if there is

@@ -38,7 +38,8 @@ func AuthLostFinding(c *Config, name string) finding.Finding {
 	}
 
 	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(file) + " && sudo " +
-		c.Service.command("start") + "`. To turn it on behind a closed port, run this, and then add the other users:"
+		c.Service.command("start") + "` on that member's node. " +
+		"To turn it on behind a closed port, run this there, and then add the other users:"
 	// The user root may exist already. Each step is safe if another one has failed.
 	f.Command = closing + "; limpet etcdctl user add root; limpet etcdctl auth enable; " + opening
 	return f

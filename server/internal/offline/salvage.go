@@ -199,6 +199,9 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 	if err := s.replaceLostSecrets(ctx, copies); err != nil {
 		return err
 	}
+	if err := s.markLostAuth(built); err != nil {
+		return err
+	}
 	texts := make(map[string]string)
 	if built.RootPassword != "" {
 		texts[datadir.RootPasswordFile] = built.RootPassword + "\n"
@@ -222,6 +225,18 @@ func (s *salvageRun) replaceFiles(ctx context.Context, db *sqlstore.Remains, id 
 		s.out.Warnings = append(s.out.Warnings, "the revision could not be recorded for a later restore: "+err.Error())
 	}
 	return s.dir.CommitSalvage(id, texts)
+}
+
+// markLostAuth writes the mark for a member that has none, as after an upgrade, if it may have had authentication. Most
+// such members never had it. So the mark is only for one that other machines could use without a certificate.
+func (s *salvageRun) markLostAuth(built *salvage.Result) error {
+	isOpen := len(settings.RemoteURLs(settings.OpenClientURLs(s.cfg))) > 0
+	if !built.MayLackAuth || !isOpen || authmark.Read(s.dir.Path()).State != authmark.Unknown {
+		return nil
+	}
+
+	s.addLossf("the member serves no clients until you act: see limpet help failed-node/authentication-was-lost")
+	return authmark.Mark{State: authmark.On}.Save(s.dir.Path())
 }
 
 // checkLossIsNeeded returns an error if a skipped copy may have what is lost, unless the operator accepts the loss.

@@ -39,6 +39,8 @@ type Result struct {
 	Notes  []string // say where the data is from
 	// RootPassword is set if Build had to give the user root a new one.
 	RootPassword string
+	// MayLackAuth: authentication is off, and nothing that is left says whether it was on.
+	MayLackAuth bool
 }
 
 // maxCopies is how many good copies are compared. The newest one has all that an older one could add. But the first may

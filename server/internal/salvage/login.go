@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/auth"
-	"limpet/internal/finding"
 	"limpet/internal/member/authmark"
 	"limpet/login"
 	"limpet/raftfsm"
@@ -20,12 +19,12 @@ import (
 type loginGuard struct {
 	wasOn   bool // by the newest sign in the database, the mark and the log
 	hasSign bool // there was one
-	// wasOff: the mark says so. It may be outdated after a rollback, so each sign of users counts more.
-	wasOff bool
 	// lacksRecords: the rules may be incomplete.
 	lacksRecords bool
 	// hasLostRecords: the database is incomplete, so the rules may be from a copy that is older than the users.
 	hasLostRecords bool
+	// isInDoubt: secure has left authentication off, although it may have been on.
+	isInDoubt bool
 }
 
 func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses, mark authmark.State) *loginGuard {
@@ -40,7 +39,6 @@ func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses, mark authmark.Sta
 	}
 
 	g.wasOn = g.wasOn || mark == authmark.On
-	g.wasOff = mark == authmark.Off
 	return g
 }
 
@@ -71,9 +69,10 @@ func (g *loginGuard) secure(
 	if !rules.Enabled() && !mayHaveBeenOn {
 		isSwitchLost := !g.hasSign && g.hasLostRecords
 		mayBeInLostEntry := report.LostEntries != nil && rules.User(auth.Root) != nil
-		isInDoubt := isSwitchLost || mayBeInLostEntry
-		if isInDoubt && !g.wasOff {
-			report.addf(finding.LoginMayBeLost + ": if it was, add the users and run limpet etcdctl auth enable")
+		g.isInDoubt = isSwitchLost || mayBeInLostEntry
+		if g.isInDoubt {
+			report.addf("authentication is OFF, and it is not known whether it was on: " +
+				"if it was, add the users and run limpet etcdctl auth enable")
 		}
 		return "", nil
 	}

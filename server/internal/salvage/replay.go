@@ -114,6 +114,7 @@ func (r *replay) complete(ctx context.Context, losses sqlstore.Losses) (result *
 		r.report.addf(DeletedKeysText)
 	}
 	result.Report = r.report
+	result.MayLackAuth = login.isInDoubt
 	return result, r.store.WaitDurable(ctx, index)
 }
 
