@@ -4,7 +4,8 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"sync"
+	"fmt"
+	"strings"
 	"time"
 
 	"golang.org/x/crypto/bcrypt"
@@ -34,15 +35,12 @@ type PasswordHasher struct {
 	cost  int
 	queue hashQueue
 	cache *passwordCache
-
-	mu          sync.Mutex     // guards dummyHashes
-	dummyHashes map[int][]byte // by cost
 }
 
 // NewPasswordHasher returns a PasswordHasher. New hashes have this cost, which must be from MinCost to
 // MaxCost.
 func NewPasswordHasher(cost int) *PasswordHasher {
-	return &PasswordHasher{cost: cost, queue: hashQueue{limiter: newGuessLimiter()}, cache: newPasswordCache(), dummyHashes: make(map[int][]byte)}
+	return &PasswordHasher{cost: cost, queue: hashQueue{limiter: newGuessLimiter()}, cache: newPasswordCache()}
 }
 
 // CheckPasswordLength returns bcrypt.ErrPasswordTooLong if a password is longer than MaxPasswordBytes.
@@ -130,7 +128,7 @@ func (p *PasswordHasher) check(ctx context.Context, rules *auth.Rules, host, nam
 
 // dummyHash returns a hash to compare with if a user does not exist, so that the time of an answer does
 // not show which users exist. It has the cost of root's hash, as other users' hashes are likely to have the
-// same. The first call for a cost computes a hash.
+// same. Only its format matters, so it is not computed: that would double the time of the first login.
 func (p *PasswordHasher) dummyHash(rules *auth.Rules) []byte {
 	cost := p.cost
 	if root := rules.User(auth.Root); root != nil {
@@ -138,10 +136,7 @@ func (p *PasswordHasher) dummyHash(rules *auth.Rules) []byte {
 			cost = c
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.dummyHashes[cost] == nil {
-		p.dummyHashes[cost], _ = bcrypt.GenerateFromPassword([]byte(NewTokenPrefix()), cost) // no error: the cost is valid
-	}
-	return p.dummyHashes[cost]
+
+	const saltAndDigest = 22 + 31 // characters
+	return fmt.Appendf(nil, "$2a$%02d$%s", cost, strings.Repeat(".", saltAndDigest))
 }

@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/crypto/bcrypt"
 
 	"limpet/auth"
 )
@@ -76,5 +77,28 @@ func TestPasswords(t *testing.T) {
 	}
 	if err := CheckPasswordLength(strings.Repeat("x", 73)); err == nil {
 		t.Error("accepted a password of 73 bytes, which bcrypt would cut")
+	}
+}
+
+// TestDummyHash checks that an unknown user costs as much as root, and that the dummy itself costs nothing. To compute a
+// hash of MaxCost would take days.
+func TestDummyHash(t *testing.T) {
+	hash, err := NewPasswordHasher(MinCost+1).Hash(t.Context(), "h", "right")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := NewPasswordHasher(MaxCost)
+
+	if cost, err := bcrypt.Cost(p.dummyHash(rules(t))); cost != MaxCost {
+		t.Errorf("without root: got cost %d and error %v, want %d", cost, err, MaxCost)
+	}
+
+	dummy := p.dummyHash(rules(t, &pb.AuthUserAddRequest{Name: auth.Root, HashedPassword: hash}))
+	if cost, err := bcrypt.Cost(dummy); cost != MinCost+1 {
+		t.Fatalf("got cost %d and error %v, want root's cost %d", cost, err, MinCost+1)
+	}
+	// bcrypt returns any other error before it has done the work.
+	if err := bcrypt.CompareHashAndPassword(dummy, []byte("right")); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("got %v, want a mismatch", err)
 	}
 }
