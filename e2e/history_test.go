@@ -138,7 +138,7 @@ func TestUndelete(t *testing.T) {
 func TestHistoryPermissions(t *testing.T) {
 	t.Parallel()
 	skipUnlessLimpet(t)
-	s := proc.Start(t, proc.Limpet)
+	s := proc.Start(t, proc.Limpet, proc.Flags(cheapHash))
 	etcdctl(t, s, "put", "open/a", "1")
 	etcdctl(t, s, "put", "secret/a", "hidden")
 	etcdctl(t, s, "del", "open/a")

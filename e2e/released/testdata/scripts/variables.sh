@@ -1,5 +1,6 @@
 # Repeats put and get under each variable that the clients read.
-install_service --auto-tls --listen-client-urls http://127.0.0.1:2379,https://127.0.0.1:2479
+# A login must end within etcdctl's dial timeout of two seconds, also on a busy machine.
+install_service --bcrypt-cost 4 --auto-tls --listen-client-urls http://127.0.0.1:2379,https://127.0.0.1:2479
 limpet cert ca >ca.crt
 limpet cert client --cn root --out root
 
