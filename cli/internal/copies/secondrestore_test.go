@@ -256,3 +256,17 @@ func TestRestoreFromABackupMissesNoTrace(t *testing.T) {
 		t.Errorf("an earlier restore would be in the backup, but got %s", out)
 	}
 }
+
+// TestRestoreBeforeTheFirstSnapshot restores in place, on a member that has no directory for snapshots yet.
+func TestRestoreBeforeTheFirstSnapshot(t *testing.T) {
+	snapshot := savedSnapshotFile(t)
+	c := newCard(t)
+	c.configure("berlin")
+	c.backUp("a", "1")
+	c.install()
+	c.must(os.RemoveAll(filepath.Join(c.dataDir(), server.SnapshotsName)))
+
+	if out := c.mustRun("restore --yes " + snapshot); strings.Contains(out, "could not be searched") {
+		t.Errorf("nothing is missing, but got %s", out)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"limpet/backup"
@@ -38,7 +39,8 @@ func (e Earlier) search(ctx context.Context, dataDir, from string) *startrev.Sea
 	s := &startrev.Search{From: from, HasSourceBackup: len(e.Backups) > 0}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)
-	own := backup.Dir{Path: filepath.Join(dataDir, datadir.SnapshotsFolder)}
+	finalDir := strings.TrimSuffix(dataDir, "/"+datadir.StagedFolder) // differs for a restore in place
+	own := backup.Dir{Path: filepath.Join(finalDir, datadir.SnapshotsFolder)}
 	snapshots := append(slices.Clone(e.Snapshots), own)
 	for _, m := range e.Members {
 		if m.Backup.Place != "" {
@@ -53,7 +55,7 @@ func (e Earlier) search(ctx context.Context, dataDir, from string) *startrev.Sea
 	}
 	for _, place := range e.Snapshots {
 		if place.String() == own.Path {
-			continue // it has no continuous backup, and is missing in a new data directory
+			continue // it has no continuous backup, and is missing until the first snapshot
 		}
 		if objects := backup.ObjectsBeside(place); objects != nil {
 			backups = append(backups, objects)
