@@ -31,8 +31,11 @@ func (a *authServer) newestRules(ctx context.Context) (*auth.Rules, auth.Caller,
 // its own user or role. isOwn may be nil.
 func (a *authServer) rulesForAdmin(ctx context.Context, isOwn func(*auth.Rules, string) bool) (*auth.Rules, error) {
 	rules, c, err := a.newestRules(ctx)
-	if err != nil || isOwn != nil && isOwn(rules, c.User) {
-		return rules, err
+	if err != nil {
+		return nil, err
+	}
+	if isOwn != nil && isOwn(rules, c.User) {
+		return rules, nil
 	}
 	return rules, wireError(rules.Admin(c))
 }

@@ -128,9 +128,10 @@ func serverIsStarting() bool {
 		if exe, err := os.Readlink(p + "/exe"); err != nil || exe != self {
 			continue
 		}
-		line, err := os.ReadFile(p + "/cmdline")
-		words := strings.Split(string(line), "\x00")
-		isServer := err == nil && (len(words) > 1 && words[1] == "server" || filepath.Base(words[0]) == "etcd")
+
+		line, _ := os.ReadFile(p + "/cmdline") // a process that has ended is no server
+		name, args, _ := strings.Cut(string(line), "\x00")
+		isServer := strings.HasPrefix(args, "server\x00") || filepath.Base(name) == "etcd"
 		if age, ok := platform.ProcessAge(p); isServer && ok && age < maxStartTime {
 			return true
 		}
