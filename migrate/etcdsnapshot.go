@@ -118,7 +118,7 @@ func writeBuckets(ctx context.Context, src *limpetFile, out *os.File, version st
 	return read, w.size, err
 }
 
-// etcdEntry is a key and its value in a bucket. Neither may change until finish has returned.
+// etcdEntry is a key and its value in a bucket. Neither may change until the last commit has returned.
 type etcdEntry struct {
 	bucket     string
 	key, value []byte
