@@ -59,8 +59,8 @@ func anonymousWrite(to *Machine) string {
 	return `curl -sS -m 10 -d '{"key":"YQ=="}' http://` + to.Addr(2379) + "/v3/kv/put 2>&1 || true"
 }
 
-// checkServesNobody checks that m takes no write from the client, and returns the finding that says why.
-func (m *Machine) checkServesNobody(client *Machine) doctorFinding {
+// checkHoldsClients checks that m takes no write from the client, and returns the finding that says why.
+func (m *Machine) checkHoldsClients(client *Machine) doctorFinding {
 	m.t.Helper()
 	f := m.waitFinding("auth-lost")
 	if said := client.Must(anonymousWrite(m)); strings.Contains(said, `"revision"`) {
@@ -115,13 +115,13 @@ func TestRestoreOpensNoPort(t *testing.T) {
 	first.waitFinding("auth-lost")
 	rebootWithoutWaiting(first)
 	first.waitOutput("systemctl status limpet || true", "for authentication")
-	first.checkServesNobody(second)
+	first.checkHoldsClients(second)
 	checkSays(t, first.typeRefused("sudo limpet member add-node"), "lost authentication")
 	checkSays(t, first.typeLine("sh install.sh"), "auth enable")
 	checkSays(t, second.typeLine("sudo limpet member rejoin"), "auth enable", "has joined")
-	second.checkServesNobody(first)
+	second.checkHoldsClients(first)
 
-	first.turnAuthOn(first.checkServesNobody(second).Command)
+	first.turnAuthOn(first.checkHoldsClients(second).Command)
 	checkSays(t, second.Must(anonymousWrite(first)), needsUser)
 	first.waitOutput(anonymousWrite(second), needsUser)
 }
@@ -140,7 +140,7 @@ func TestInstallerRestoresNoOpenMember(t *testing.T) {
 	old.Must("systemctl stop limpet")
 
 	screen := spare.typeLine(key + " sh install.sh --restore-from " + backupFolder + " --restore-revision 2")
-	spare.checkServesNobody(old)
+	spare.checkHoldsClients(old)
 	if strings.Contains(screen, joinText) {
 		t.Error("install.sh advises to add a node, which would serve the data to everyone")
 	}
