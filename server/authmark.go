@@ -4,6 +4,9 @@ import (
 	"context"
 	"os"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
 	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
@@ -56,7 +59,22 @@ func (g authGuard) keepMark(ctx context.Context) {
 	g.updateMark() // the last change may have come together with the stop
 }
 
+// markBeforeAnswer makes AuthEnable answer only when this member's mark is on the disk. With keepMark alone, a power
+// cut could leave a mark that says off.
+func (g authGuard) markBeforeAnswer(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		resp, err := next(ctx, req, info, handler)
+		if _, isEnable := req.(*pb.AuthEnableRequest); isEnable && err == nil {
+			g.updateMark()
+		}
+		return resp, err
+	}
+}
+
 func (g authGuard) updateMark() {
+	g.markMu.Lock()
+	defer g.markMu.Unlock()
+
 	mark := authmark.Mark{State: authmark.Off}
 	if g.node.Rules().Enabled() {
 		mark = authmark.Mark{State: authmark.On, Cluster: datadir.FormatID(g.clusterID())}

@@ -178,6 +178,15 @@ func testAuthIsDisabledWhileAMemberIsAway(t *testing.T) {
 	}
 }
 
+// The power may go right after the answer.
+func TestAuthEnableWaitsForTheMark(t *testing.T) {
+	m := start(t, newConfig(t))
+	enableAuth(t, m)
+	if got := authmark.Read(m.cfg.DataDir); got.State != authmark.On {
+		t.Errorf("got the mark %+v, want that authentication is on", got)
+	}
+}
+
 func TestRestoreWithAuthServes(t *testing.T) { simulate(t, testRestoreWithAuthServes) }
 
 func testRestoreWithAuthServes(t *testing.T) {

@@ -40,9 +40,10 @@ type grpcServer interface {
 // buildGRPC builds the gRPC server for clients.
 func (s *services) buildGRPC() {
 	calls := &api.CallMetrics{HoldTime: s.replica.node.HoldTime}
+	unary := chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor))
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
-		UnaryInterceptor:  chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor)),
+		UnaryInterceptor:  s.auth.markBeforeAnswer(unary),
 		StreamInterceptor: chainStream(calls.StreamInterceptor, s.streams.Interceptor),
 		MaxMessageBytes:   s.env.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.env.cfg.MaxStreams,
 		KeepaliveMinTime: s.env.cfg.KeepaliveMinTime, KeepaliveInterval: s.env.cfg.KeepaliveInterval,

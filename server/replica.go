@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -192,6 +193,8 @@ type replica struct {
 	port *peer.Port
 
 	keyMemory *keymemory.Guard
+
+	markMu sync.Mutex // held while authGuard updates its file
 
 	snapshots atomic.Pointer[backup.Keeper] // nil without a schedule
 
