@@ -12,6 +12,7 @@ import (
 	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/shell"
+	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
@@ -75,9 +76,17 @@ func (n *Node) WouldWaitForAuth(ctx context.Context) bool {
 	return isNewData && settings.HasClientPort(&n.Config) && !n.HasAuth(ctx)
 }
 
-// HasAuth reports whether authentication is known to be on in the database of the stopped member.
+// HasAuth reports whether authentication is on in the readable data of the stopped member. After a power cut, the
+// newest changes are only in its log.
 func (n *Node) HasAuth(ctx context.Context) bool {
-	return authmark.IsOnIn(ctx, sqlstore.FileSource(filepath.Join(n.Config.DataDir, datadir.DatabaseFile)))
+	dir, inLog := n.Config.DataDir, authmark.Unknown
+	id, _ := datadir.ReadIdentity(dir) // without one, the log is looked for in its usual place
+	_, _ = raftfsm.ReadLog(datadir.RaftLogOf(dir, id), func(e raftfsm.LogEntry) error {
+		inLog = inLog.After(e.Commands)
+		return ctx.Err()
+	})
+
+	return inLog == authmark.On || authmark.IsOnIn(ctx, sqlstore.FileSource(filepath.Join(dir, datadir.DatabaseFile)))
 }
 
 // WarnOfLostAuth says how to go on, if the running member waits for authentication.

@@ -35,6 +35,10 @@ func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
 		"whole database":      func(*card) {},
 		"unreadable database": (*card).ruin,
 		"earlier release":     (*card).dropMark,
+		"only in the log": func(c *card) {
+			c.dropMark()
+			c.write("lib/kitchen/"+datadir.DatabaseFile, "unreadable")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newCardWithLogin(t)

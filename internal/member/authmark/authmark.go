@@ -12,9 +12,12 @@ import (
 	"context"
 	"path/filepath"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"limpet/auth"
 	"limpet/internal/damage"
 	"limpet/sqlstore"
+	"limpet/txn"
 )
 
 // FileName is the mark's file in the data directory. Releases up to v0.8.0 do not update it. By its prefix, they erase
@@ -30,6 +33,23 @@ const (
 	Off     State = "off"
 	On      State = "on"
 )
+
+// After returns the state that the commands of a log entry suggest, or s if they say nothing about it. It cannot tell
+// whether a command has succeeded.
+func (s State) After(commands []txn.Command) State {
+	for _, cmd := range commands {
+		if as, ok := cmd.(*txn.As); ok { // commands have callers only while authentication is on
+			s, cmd = On, as.Command
+		}
+		switch cmd.(type) {
+		case *pb.AuthEnableRequest:
+			s = On
+		case *pb.AuthDisableRequest:
+			s = Off
+		}
+	}
+	return s
+}
 
 // Mark is the content of the file, as sealed JSON.
 type Mark struct {

@@ -12,7 +12,6 @@ import (
 	"limpet/login"
 	"limpet/raftfsm"
 	"limpet/sqlstore"
-	"limpet/txn"
 )
 
 // loginGuard keeps a salvage from turning authentication off, and from locking root out.
@@ -44,16 +43,8 @@ func newLoginGuard(db *sqlstore.Remains, base sqlstore.Losses, mark authmark.Sta
 
 // noteEntry must be called for the entries after the base, in their order.
 func (g *loginGuard) noteEntry(e raftfsm.LogEntry) {
-	for _, cmd := range e.Commands {
-		if as, ok := cmd.(*txn.As); ok { // commands have callers only while authentication is on
-			g.wasOn, g.hasSign, cmd = true, true, as.Command
-		}
-		switch cmd.(type) {
-		case *pb.AuthEnableRequest:
-			g.wasOn, g.hasSign = true, true
-		case *pb.AuthDisableRequest:
-			g.wasOn, g.hasSign = false, true
-		}
+	if sign := authmark.Unknown.After(e.Commands); sign != authmark.Unknown {
+		g.wasOn, g.hasSign = sign == authmark.On, true
 	}
 }
 
