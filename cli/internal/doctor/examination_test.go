@@ -138,6 +138,14 @@ func TestWhySystemdHasNoMember(t *testing.T) {
 	}
 }
 
+func TestUnfinishedSalvage(t *testing.T) {
+	m := newMachine(t, "")
+	m.start().Stop()
+	m.unit("ActiveState=inactive,Result=success", "")
+	membertest.Must(t, os.Mkdir(m.dir+"/salvage.ready", 0o700))
+	m.want(2, "[data-damaged]", "A salvage did not finish", "`limpet check --data-dir", "!systemctl start")
+}
+
 func TestWhyOpenRCHasNoMember(t *testing.T) {
 	tail, err := exec.LookPath("tail")
 	membertest.Must(t, err)

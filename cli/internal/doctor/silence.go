@@ -42,7 +42,7 @@ func (e *examination) explainSilence(holder process) {
 		e.steps <- "reading " + e.dir
 		e.checkDataDir()
 	}
-	if slices.ContainsFunc(e.findings, finding.MemberRemoved.Matches) {
+	if slices.ContainsFunc(e.findings, finding.MemberRemoved.Matches) || datadir.CheckNoSalvage(e.dir) != nil {
 		return // to start it would not help
 	}
 	if node := change.FindNodeIn(e.dir); node != nil && node.WouldWaitForAuth(e.c.Context) {
@@ -86,6 +86,8 @@ func (e *examination) checkDataDir() {
 	check := shell.Line("limpet", "check", "--data-dir", e.dir)
 	unrepaired := damage.OpenHistory(e.dir, slog.New(slog.DiscardHandler)).Summary().Unrepaired
 	switch id, err := datadir.ReadIdentity(e.dir); {
+	case datadir.CheckNoSalvage(e.dir) != nil:
+		problem(finding.DataDamaged.Run(check), "A salvage did not finish in "+e.dir)
 	case damage.IsLost(err):
 		problem(finding.DataDamaged.Run(check), err.Error())
 	case errors.Is(err, os.ErrNotExist):
