@@ -126,6 +126,20 @@ func TestRestoreOpensNoPort(t *testing.T) {
 	first.waitOutput(anonymousWrite(second), needsUser)
 }
 
+func TestRestoredRootGetsTheTypedPassword(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.typeLine(installOpen)
+	m.Must("limpet etcdctl user add root:forgotten && limpet snapshot save /root/early.db && limpet etcdctl auth enable")
+
+	command := printedLine(t, m.typeLine("sudo limpet restore /root/early.db"), "user add")
+	const askedAgain = "already exists\r\nPassword of root: "
+	m.answerOnTerminal(command, "Password", "new\n", "again", "new\n",
+		askedAgain, "new\n", askedAgain+"\r\nType", "new\n").MustSucceed()
+	checkSays(t, m.Must(anonymousWrite(m)), needsUser)
+	m.Must("limpet etcdctl --user root:new put key value")
+}
+
 func TestInstallerRestoresNoOpenMember(t *testing.T) {
 	t.Parallel()
 	all := newPlainBoards(t, 2)

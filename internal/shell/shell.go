@@ -46,7 +46,7 @@ func (c Command) String() string { return strings.Join(slices.Concat(c.variables
 func Line(words ...string) string { return New(words...).String() }
 
 // commandStart matches the beginning of each command in a line, with its sudo if it has one.
-var commandStart = regexp.MustCompile(`(^|; |&& )(?:sudo )?(\S)`)
+var commandStart = regexp.MustCompile(`(^|; |&& |\|\| )(?:sudo )?(\S)`)
 
 // WithSudo returns a line of commands in which each runs as root.
 func WithSudo(commands string) string { return commandStart.ReplaceAllString(commands, "${1}sudo $2") }

@@ -41,6 +41,7 @@ func AuthLostFinding(c *Config, name string) finding.Finding {
 		c.Service.command("start") + "` on that member's node. " +
 		"To turn it on behind a closed port, run this there, and then add the other users:"
 	// The user root may exist already. Each step is safe if another one has failed.
-	f.Command = closing + "; limpet etcdctl user add root; limpet etcdctl auth enable; " + opening
+	const setPassword = "limpet etcdctl user add root || limpet etcdctl user passwd root"
+	f.Command = closing + "; " + setPassword + "; limpet etcdctl auth enable; " + opening
 	return f
 }
