@@ -38,8 +38,6 @@ func Dump(ctx context.Context, from *clientv3.Client, prefix string, w io.Writer
 			}
 			keys++
 		}
-		if progress != nil {
-			progress("writing", keys)
-		}
+		progress.report("writing", keys)
 	}
 }

@@ -134,9 +134,7 @@ func (e *Export) copy(ctx context.Context, out *Exported) error {
 			}
 			b.add(kv)
 		}
-		if e.Progress != nil {
-			e.Progress("copying", out.Written)
-		}
+		e.Progress.report("copying", out.Written)
 	}
 }
 
@@ -302,9 +300,7 @@ func (e *Export) verify(ctx context.Context, out *Exported) error {
 		out.Keys++
 		source.advance()
 		target.advance()
-		if e.Progress != nil {
-			e.Progress("comparing", out.Keys)
-		}
+		e.Progress.report("comparing", out.Keys)
 	}
 }
 

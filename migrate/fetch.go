@@ -59,9 +59,7 @@ type countingReader struct {
 func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	c.bytes += int64(n)
-	if c.progress != nil {
-		c.progress("receiving a snapshot", c.bytes)
-	}
+	c.progress.report("receiving a snapshot", c.bytes)
 	if err != nil && !errors.Is(err, io.EOF) {
 		c.err = err
 	}

@@ -35,6 +35,13 @@ type Summary struct {
 // Progress is called with the name of a step and the number of rows that it has processed. It may be nil.
 type Progress func(step string, rows int64)
 
+// report calls p, unless it is nil.
+func (p Progress) report(step string, rows int64) {
+	if p != nil {
+		p(step, rows)
+	}
+}
+
 // progressRows is the number of rows between two calls of Progress, and between two checks of the context.
 const progressRows = 1000
 
@@ -128,9 +135,7 @@ func hashRows(ctx context.Context, step string, rows func(context.Context, func(
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if progress != nil {
-				progress(step, t.rows)
-			}
+			progress.report(step, t.rows)
 		}
 		return fn(r)
 	})

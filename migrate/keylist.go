@@ -139,9 +139,7 @@ func (l *keyList) list(ctx context.Context, pages pageReader, count int64, progr
 		}
 		entries = append(entries, listEntry{kv.ModRevision, offset, uint32(len(data)), crc32.ChecksumIEEE(data)})
 		offset += int64(len(data))
-		if progress != nil {
-			progress("listing", int64(len(entries)))
-		}
+		progress.report("listing", int64(len(entries)))
 	}
 	if int64(len(entries)) != count {
 		return nil, fmt.Errorf("the server counts %d keys, but lists %d: stop all clients, or run a newer kine on "+

@@ -44,8 +44,8 @@ func FitQuota(ctx context.Context, src Source, quota int64, progress Progress) (
 	rows := int64(0)
 	err := src.Rows(ctx, func(r *sqlstore.Row) error {
 		rows++
-		if progress != nil && rows%progressRows == 0 {
-			progress("measuring", rows)
+		if rows%progressRows == 0 {
+			progress.report("measuring", rows)
 		}
 		w.add(r)
 		return ctx.Err()
