@@ -270,18 +270,16 @@ func (k *kineSource) checkSize() error {
 // (AUTOINCREMENT), so the last used id counts even if its row was deleted.
 func (k *kineSource) readExtent() error {
 	var newest, lastUsed sql.NullInt64
-	for _, q := range []struct {
-		sql string
-		to  *sql.NullInt64
-	}{
-		{"SELECT MAX(id) FROM kine NOT INDEXED", &newest},
-		{"SELECT seq FROM sqlite_sequence WHERE name = 'kine'", &lastUsed},
-	} {
-		err := k.tx.QueryRow(q.sql).Scan(q.to)
-		if err != nil && !errors.Is(err, sql.ErrNoRows) && !strings.Contains(err.Error(), "no such table: sqlite_sequence") {
-			return k.explain(err)
-		}
+	if err := k.tx.QueryRow("SELECT MAX(id) FROM kine NOT INDEXED").Scan(&newest); err != nil {
+		return k.explain(err)
 	}
+
+	err := k.tx.QueryRow("SELECT seq FROM sqlite_sequence WHERE name = 'kine'").Scan(&lastUsed)
+	lacksTable := err != nil && strings.Contains(err.Error(), "no such table: sqlite_sequence")
+	if err != nil && !lacksTable && !errors.Is(err, sql.ErrNoRows) {
+		return k.explain(err)
+	}
+
 	k.rev, k.floor = max(newest.Int64, lastUsed.Int64, sqlstore.Initial), -1
 	if k.rev > sqlstore.MaxRevision {
 		return fmt.Errorf("%w: %s has revision %d, which is implausibly high; the highest that can be imported is %d",
