@@ -145,26 +145,21 @@ func (s *Scrubber) askAll(ctx context.Context, q Question, away map[uint64]bool)
 	if q.Through = own.Through; own.Damage != "" {
 		q.Through = min(q.From+fallbackPart, q.Rev)
 	}
-	answers := map[uint64]Answer{members[0]: own}
-	type reply struct {
-		from uint64
-		Answer
-		err error
-	}
-	replies := make(chan reply)
+
 	asked := slices.DeleteFunc(slices.Clone(members[1:]), func(m uint64) bool { return away[m] })
-	for _, m := range asked {
-		// Owner: this call, which waits for all replies.
-		go func() {
-			a, err := s.Members.Ask(ctx, m, q)
-			replies <- reply{m, a, err}
-		}()
-	}
-	for range asked {
-		if r := <-replies; r.err == nil {
-			answers[r.from] = r.Answer
-		} else {
-			s.Logger.Debug("a member did not answer the data comparison", "member", formatID(r.from), "error", r.err)
+	replies := wait.All(asked, func(m uint64) *Answer {
+		a, err := s.Members.Ask(ctx, m, q)
+		if err != nil {
+			s.Logger.Debug("a member did not answer the data comparison", "member", formatID(m), "error", err)
+			return nil
+		}
+		return &a
+	})
+
+	answers := map[uint64]Answer{members[0]: own}
+	for i, m := range asked {
+		if replies[i] != nil {
+			answers[m] = *replies[i]
 		}
 	}
 	return q.Through, compareAnswers(members, answers), nil
