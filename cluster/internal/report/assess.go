@@ -118,6 +118,14 @@ func (r *Report) hasWarning(topic string) bool {
 // label returns the name of the member, or its ID if it has never started.
 func (m *MemberReport) label() string { return cmp.Or(m.Name, m.ID) }
 
+// health returns the member's Health, or the zero value if the member has reported none.
+func (m *MemberReport) health() Health {
+	if m.Health == nil {
+		return Health{}
+	}
+	return *m.Health
+}
+
 // boards returns the members that have the data.
 func (r *Report) boards() []MemberReport {
 	return slices.DeleteFunc(slices.Clone(r.Members), func(m MemberReport) bool {
@@ -179,10 +187,10 @@ func (r *Report) assessKeyMemory() {
 }
 
 func (r *Report) servesK3s() bool {
-	return slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.Health != nil && m.Health.ServesK3s })
+	return slices.ContainsFunc(r.Members, func(m MemberReport) bool { return m.health().ServesK3s })
 }
 
-func hasK3sFlag(m MemberReport) bool { return m.Health != nil && m.Health.HasK3sFlag }
+func hasK3sFlag(m MemberReport) bool { return m.health().HasK3sFlag }
 
 func (r *Report) assessSecurity() {
 	for i, f := range r.Findings {

@@ -185,13 +185,11 @@ func (r *Report) summarizeDisks() {
 	var worn []MemberReport
 	for _, m := range r.boards() {
 		slowest = max(slowest, m.SyncMicro)
-		if m.Health == nil {
-			continue
-		}
-		for _, d := range m.Health.Disks {
+		h := m.health()
+		for _, d := range h.Disks {
 			free = append(free, d.FreeBytes)
 		}
-		if m.Health.knowsLife() {
+		if h.knowsLife() {
 			worn = append(worn, m)
 		}
 	}

@@ -29,17 +29,7 @@ const (
 
 // linkTo returns what m knows of its link to another member.
 func (m *MemberReport) linkTo(other *MemberReport) peer.LinkQuality {
-	if m.Health == nil {
-		return peer.LinkQuality{}
-	}
-	return m.Health.Links[other.ID]
-}
-
-func (m *MemberReport) setbacks() raftfsm.Setbacks {
-	if m.Health == nil {
-		return raftfsm.Setbacks{}
-	}
-	return m.Health.Setbacks
+	return m.health().Links[other.ID]
 }
 
 // ExplainAbsence notes why m does not answer, and whether it runs all the same. contact is the LinkQuality.Contact of
@@ -92,7 +82,7 @@ func (r *Report) assessLinks() {
 			sentences = append(sentences, fmt.Sprintf("The link between %s and %s %s.", a.label(), b.label(), faults))
 			poorLinks[a.label()]++
 			poorLinks[b.label()]++
-			for _, s := range []raftfsm.Setbacks{a.setbacks(), b.setbacks()} {
+			for _, s := range []raftfsm.Setbacks{a.health().Setbacks, b.health().Setbacks} {
 				costsElections = costsElections || slices.Contains(s.LostLeadership, raftfsm.LostQuorum)
 				costsWrites = costsWrites || s.HasLateWrites
 			}
@@ -128,9 +118,9 @@ func (r *Report) assessElections() {
 	lost, newLeaders := 0, 0
 	for i := range r.Members {
 		m := &r.Members[i]
-		causes := m.setbacks().LostLeadership
+		causes := m.health().Setbacks.LostLeadership
 		lost += len(causes)
-		newLeaders = max(newLeaders, m.setbacks().NewLeaders)
+		newLeaders = max(newLeaders, m.health().Setbacks.NewLeaders)
 
 		counts := make(map[string]int)
 		for _, cause := range causes {

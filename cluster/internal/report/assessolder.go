@@ -10,7 +10,7 @@ import (
 // assessOlder has the rules about members up to v0.4.0. They report neither their open ports nor their backup key, and
 // do not follow the cluster's.
 func (r *Report) assessOlder() {
-	sharesBackup := func(m MemberReport) bool { return m.Health != nil && m.Health.SharesBackup }
+	sharesBackup := func(m MemberReport) bool { return m.health().SharesBackup }
 	for _, m := range r.boards() {
 		if m.Health == nil {
 			continue

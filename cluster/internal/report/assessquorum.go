@@ -220,12 +220,7 @@ func peerHost(m MemberReport) string {
 	return u.Hostname()
 }
 
-func podNode(m MemberReport) string {
-	if m.Health == nil {
-		return ""
-	}
-	return m.Health.PodNode
-}
+func podNode(m MemberReport) string { return m.health().PodNode }
 
 // assessMember says what keeps a member from doing its part.
 func (r *Report) assessMember(m *MemberReport) {

@@ -68,7 +68,7 @@ func BoardResults(r *Report) map[string]WriteResult {
 	return results
 }
 
-func (m *MemberReport) missesWitness() bool { return m.Health != nil && m.Health.MissesWitness }
+func (m *MemberReport) missesWitness() bool { return m.health().MissesWitness }
 
 // LacksTestWrite reports whether a voter has not stored the test write, although it answers and names no fault.
 func LacksTestWrite(m MemberReport) bool {
