@@ -42,11 +42,8 @@ const (
 )
 
 // CheckListening returns an error if nothing listens at any of the endpoints. While a limpet server of this
-// machine is starting, it waits, up to mc.Timeout.
+// machine is starting, it waits, up to mc.Timeout. Without endpoints, it returns nil.
 func (mc *Client) CheckListening(endpoints ...string) error {
-	if len(endpoints) == 0 {
-		return nil
-	}
 	began := time.Now()
 	for {
 		var errs []error
