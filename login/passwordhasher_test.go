@@ -80,8 +80,8 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-// TestDummyHash checks that an unknown user costs as much as root, and that the dummy itself costs nothing. To compute a
-// hash of MaxCost would take days.
+// TestDummyHash checks that an unknown user costs as much as root, and that the dummy itself costs nothing. To compute
+// a hash of MaxCost would take days.
 func TestDummyHash(t *testing.T) {
 	hash, err := NewPasswordHasher(MinCost+1).Hash(t.Context(), "h", "right")
 	if err != nil {
@@ -98,7 +98,8 @@ func TestDummyHash(t *testing.T) {
 		t.Fatalf("got cost %d and error %v, want root's cost %d", cost, err, MinCost+1)
 	}
 	// bcrypt returns any other error before it has done the work.
-	if err := bcrypt.CompareHashAndPassword(dummy, []byte("right")); !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+	err = bcrypt.CompareHashAndPassword(dummy, []byte("right"))
+	if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
 		t.Errorf("got %v, want a mismatch", err)
 	}
 }

@@ -130,7 +130,8 @@ func TestRestoredRootGetsTheTypedPassword(t *testing.T) {
 	t.Parallel()
 	m := newPlainBoards(t, 1)[0]
 	m.typeLine(installOpen)
-	m.Must("limpet etcdctl user add root:forgotten && limpet snapshot save /root/early.db && limpet etcdctl auth enable")
+	m.Must("limpet etcdctl user add root:forgotten && limpet snapshot save /root/early.db")
+	m.Must("limpet etcdctl auth enable")
 
 	command := printedLine(t, m.typeLine("sudo limpet restore /root/early.db"), "user add")
 	const askedAgain = "already exists\r\nPassword of root: "
