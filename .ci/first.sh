@@ -64,7 +64,7 @@ first_end_to_end() {
 		TestEncryptedSnapshotOfARelease TestChecksumsOfARelease TestBackupEntryOfARelease TestSubfoldersOfARelease \
 		TestCompressedLogOfARelease TestLabelsOfARelease TestSharedBackupOfARelease TestRetiredValuesOfARelease \
 		TestAncestorsOfARelease TestBackupEditsOfARelease TestOriginalRevisionOfARelease \
-		TestScripts TestCompareSteps TestLinesOfReleasedManuals
+		TestAuthMarkOfARelease TestResolvedAddressesOfARelease TestScripts TestCompareSteps TestLinesOfReleasedManuals
 	tests side only e2e TestSideBySide/seed=1 TestAuthSideBySide/seed=1 TestCrash TestCostPerOperation
 	E2E_SEED=1 tests chaos only e2e/chaos TestChaos
 	tests guides go test -C e2e -timeout 30m ./guide

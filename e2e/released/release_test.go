@@ -25,6 +25,7 @@ var releases = []string{
 	withAncestors,
 	withBackupEdits,
 	withOriginalRevision,
+	withAuthMark,
 }
 
 // withWitnessAndBackup is the first release that has witnesses and the continuous backup.
@@ -49,6 +50,9 @@ const withBackupEdits = "3171d162"
 // withOriginalRevision is the first release in which an older copy of a member stores the revision of the original in
 // the label of its backup.
 const withOriginalRevision = "e73e65a4"
+
+// withAuthMark is the first release that has limpet.db.auth, and stores the resolved addresses of other members.
+const withAuthMark = "1fc59cb1"
 
 const (
 	waitTimeout  = 60 * time.Second // for one request, or for a state that members reach by themselves
