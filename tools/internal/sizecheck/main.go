@@ -22,12 +22,13 @@ const recordFile = "SIZE.txt"
 // The release budgetRelease may have at most budgetLines code lines. The record only shows this budget, so that
 // writing the record cannot raise it.
 const (
-	budgetRelease = "v0.9.0"
-	budgetLines   = 118_660
+	budgetRelease = "v0.10.0"
+	budgetLines   = 107_900
 )
 
 const recordHead = `# The size of limpet. make check fails above a figure, and make size writes this file.
 # A commit that raises a figure says why. Never join files or lines for a figure.
+# Code lines are without comments, package clauses and imports.
 # Listed are packages above %d code lines, and types above %d methods.
 # The budget for %s is %d code lines. make check fails above it, and make size does not raise it.
 `

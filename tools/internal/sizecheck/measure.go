@@ -97,14 +97,20 @@ func (f figures) addPackage(p *packages.Package) error {
 	return nil
 }
 
-// codeLines counts the lines that are not blank, and do not begin with or in a comment.
+// codeLines counts the lines that are not blank, and do not begin with or in a comment. It leaves out the package
+// clause and the imports, so that splitting a file costs nothing.
 func codeLines(text string) (n int) {
-	inComment := false
+	var inComment, inImports bool
 	for line := range strings.Lines(text) {
+		isHead := strings.HasPrefix(line, "package ") || strings.HasPrefix(line, "import ")
 		line = strings.TrimSpace(line)
 		switch {
 		case inComment || strings.HasPrefix(line, "/*"):
 			inComment = !strings.Contains(line, "*/")
+		case inImports:
+			inImports = line != ")"
+		case isHead:
+			inImports = line == "import ("
 		case line != "" && !strings.HasPrefix(line, "//"):
 			n++
 		}
