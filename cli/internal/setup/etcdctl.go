@@ -73,7 +73,7 @@ func addMemberFlags(args []string) ([]string, error) {
 	if readable, err := etcdctlCanParse(args); !readable {
 		return args, err
 	}
-	for _, flag := range []string{"endpoints", "cacert", "cert", "key"} { // as for the other commands
+	for _, flag := range []string{"endpoints", "cacert", "cert", "key", "user"} { // as for the other commands
 		if value := os.Getenv("LIMPET_" + strings.ToUpper(flag)); value != "" && etcdctlFlagValue(args, flag) == "" {
 			if err := os.Setenv(etcdctlVariable(flag), value); err != nil {
 				return nil, err

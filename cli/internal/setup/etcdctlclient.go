@@ -38,7 +38,7 @@ func (f etcdctlFlags) isOn(name string) bool {
 
 // login returns USER:PASSWORD, or an empty string if the password is not given.
 func (f etcdctlFlags) login() string {
-	user := f.value("user", "username")
+	user := cmp.Or(f.value("user", "username"), os.Getenv("LIMPET_USER"))
 	if password := f.value("password"); user != "" && password != "" {
 		return user + ":" + password
 	}
