@@ -16,8 +16,8 @@ type Expiry struct {
 	Err error
 }
 
-// VisitExpiries calls visit for each file of certificates, and again if a CA that may be unused ends earlier. It does
-// nothing on nil.
+// VisitExpiries calls visit for each file of certificates, and again if a CA that may be unused ends earlier. For
+// revocation lists it does so only if they cannot be read, with an empty Certificate. It does nothing on nil.
 func (g *Guard) VisitExpiries(visit func(Expiry)) {
 	if g == nil {
 		return
@@ -49,6 +49,13 @@ func (g *Guard) VisitExpiries(visit func(Expiry)) {
 			issuers = all
 		}
 		visit(Expiry{File: w.files[0], Certificate: slices.MaxFunc(issuers, byEnd), Err: w.current.Load().err})
+	}
+
+	if w := g.revoked; w != nil {
+		w.get()
+		if err := w.current.Load().err; err != nil {
+			visit(Expiry{File: w.files[0], Certificate: new(x509.Certificate), MayBeUnused: true, Err: err})
+		}
 	}
 }
 

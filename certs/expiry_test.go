@@ -139,3 +139,27 @@ func TestCertificatesFromTheTokenOutliveBoards(t *testing.T) {
 		want(t, "after 200 years", certs.Files{Cert: write(t, cert), Key: write(t, key), TrustedCA: write(t, ca)})
 	})
 }
+
+// TestUnreadableListIsReported checks that doctor learns of a new list that has no effect.
+func TestUnreadableListIsReported(t *testing.T) {
+	ca := certtest.NewCA(t, "ours")
+	own, list := ca.Issue(certtest.Leaf{Until: time.Now().Add(year)}), write(t)
+	ca.Revoke(list)
+	g, err := certs.Open(certs.Config{Files: certs.Files{Cert: own.CertFile, Key: own.KeyFile, CRL: list}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantOf(t, "a good list", g)
+
+	if err := os.WriteFile(list, []byte("cut"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_ = g.Reread() // the findings must have its error
+	wantOf(t, "a damaged list", g, unusable)
+
+	ca.Revoke(list)
+	if err := g.Reread(); err != nil {
+		t.Fatal(err)
+	}
+	wantOf(t, "a good list again", g)
+}

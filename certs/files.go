@@ -16,7 +16,7 @@ type Files struct {
 	Cert, Key             string
 	CallerCert, CallerKey string // presented by a member that connects to another; empty: Cert and Key
 	TrustedCA             string // accepted CAs; empty: Config.Authority, or the CAs of the system
-	CRL                   string // revocation list, DER or PEM
+	CRL                   string // revocation lists, DER or PEM
 }
 
 // ReadPair reads a certificate with its chain, and its key.
@@ -65,27 +65,6 @@ func readBundle(file string) (*bundle, error) {
 		return nil, fmt.Errorf("%s holds no certificate in PEM", file)
 	}
 	return b, nil
-}
-
-// readCRL returns the revoked serial numbers. As in etcd (transport.checkCRL), the issuer and the dates of
-// the list do not matter.
-func readCRL(file string) (map[string]bool, error) {
-	data, err := textfile.Read(file)
-	if err != nil {
-		return nil, err
-	}
-	if block, _ := pem.Decode(data); block != nil {
-		data = block.Bytes
-	}
-	list, err := x509.ParseRevocationList(data)
-	if err != nil {
-		return nil, fmt.Errorf("%s is not a revocation list: %w", file, err)
-	}
-	revoked := make(map[string]bool, len(list.RevokedCertificateEntries))
-	for _, e := range list.RevokedCertificateEntries {
-		revoked[e.SerialNumber.Text(16)] = true
-	}
-	return revoked, nil
 }
 
 // errMemberUsages says that a new certificate is needed, since its usages cannot be changed.

@@ -50,7 +50,7 @@ type Guard struct {
 	serverCert *watchedFiles[*tls.Certificate] // nil: Config.Issued
 	clientCert *watchedFiles[*tls.Certificate]
 	trustedCAs *watchedFiles[*bundle] // nil: Config.Authority, or the CAs of the system
-	revoked    *watchedFiles[map[string]bool]
+	revoked    *watchedFiles[revocations]
 }
 
 // Open returns a Guard. It reads all files.
@@ -71,7 +71,7 @@ func Open(cfg Config) (*Guard, error) {
 		g.trustedCAs, errs[2] = watchFiles(cfg.Logger, read, f.TrustedCA)
 	}
 	if f.CRL != "" {
-		g.revoked, errs[3] = watchFiles(cfg.Logger, func() (map[string]bool, error) { return readCRL(f.CRL) }, f.CRL)
+		g.revoked, errs[3] = watchFiles(cfg.Logger, func() (revocations, error) { return readCRLs(f.CRL) }, f.CRL)
 	}
 	if err := cmp.Or(errs[:]...); err != nil {
 		return nil, err
@@ -182,8 +182,8 @@ func (g *Guard) verify(s tls.ConnectionState) error {
 	if g.revoked != nil {
 		revoked := g.revoked.get()
 		for _, c := range s.PeerCertificates {
-			if serial := c.SerialNumber.Text(16); revoked[serial] {
-				return fmt.Errorf("certs: certificate serial %s revoked", serial)
+			if revoked.has(c) {
+				return fmt.Errorf("certs: certificate serial %s revoked", c.SerialNumber.Text(16))
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func OfCertificate(owner, file string, c *x509.Certificate, mayBeUnused bool, er
 		file, owner, from.Format(time.DateTime), until.Format(time.DateTime))
 	switch left := time.Until(until); {
 	case err != nil:
-		kind, text = CertificateUnusable, fmt.Sprintf("A certificate of %s cannot be read: %v.", owner, err)
+		kind, text = CertificateUnusable, fmt.Sprintf("A TLS file of %s cannot be read: %v.", owner, err)
 	case mayBeUnused && left <= certificateNotice:
 		text += " It is a CA in the chain: renew it, or remove it if no client needs it."
 	case mayBeUnused:
