@@ -69,7 +69,9 @@ func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	// Many requests can wait for their check, so each only keeps what it needs.
 	name, password := r.Name, strings.Clone(r.Password[:min(len(r.Password), login.MaxPasswordBytes)])
 	if a.s.rules().User(name) == nil {
-		name = "" // it may be a password, or very long
+		// The name may be a password, or very long. Unknown names must stay distinct, as those of users are: otherwise
+		// the limit on guesses would show which users exist.
+		name = login.Digest(name)
 	}
 	r.Name, r.Password = "", ""
 	for {

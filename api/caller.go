@@ -127,6 +127,12 @@ func (s callers) logFailedLogin(err error, rules *auth.Rules, name, from string)
 	if rules.User(name) == nil {
 		name = "(nobody's name)"
 	}
+
+	var repeated interface{ IsRepeated() bool }
+	if errors.As(err, &repeated) { // the member's logger limits the repetitions of lines with an error
+		s.cfg.Logger.Warn("a client repeats a wrong password", "user", name, "remote", from, "error", err)
+		return
+	}
 	s.cfg.Logger.Warn("a login failed", "user", name, "remote", from)
 }
 

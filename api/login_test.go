@@ -35,7 +35,8 @@ func testPasswordGuessesAreDelayed(t *testing.T, network *sim.Network) {
 	}{{overSocket, "http://localhost"}, {m.HTTP, m.URL("")}} {
 		waits := false
 		for i := range 500 {
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url+"/v3/auth/authenticate", strings.NewReader(`{"name":"root","password":"guess"}`))
+			guess := strings.NewReader(fmt.Sprintf(`{"name":"root","password":"guess%d"}`, i))
+			r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, c.url+"/v3/auth/authenticate", guess)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,5 +10,5 @@
 // Clients of etcd's v2 API have no tokens and send the password with each request. The last correct
 // password of a user is cached, as bcrypt is slow.
 //
-// Passwords are stored as bcrypt hashes. The number of wrong passwords from the same host is limited.
+// Passwords are stored as bcrypt hashes. The number of different wrong passwords from the same host is limited.
 package login

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Limits of wrong passwords for one user from one source. People mistype, so many are allowed at once.
-// Programs with an old password do not stop trying, so only few are allowed after that.
+// Limits of different wrong passwords for one user from one source. People mistype, so many are allowed at once.
+// An attacker does not stop trying, so only few are allowed after that.
 const (
 	maxFailureBurst   = 50
 	failuresPerSecond = 0.5

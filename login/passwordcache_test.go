@@ -56,7 +56,7 @@ func TestPasswordCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	check(ended, r, "ann", "right", nil)
-	check(ended, r, "ann", "wrong", context.Canceled)
+	check(ended, r, "ann", "another wrong one", context.Canceled)
 	check(ended, r, auth.Root, "right", context.Canceled) // not in the cache yet
 	p.queue.release()
 
@@ -121,7 +121,8 @@ func TestFailuresCountOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range maxFailureBurst {
-		if _, err := p.CheckWithCache(t.Context(), r, "guesser", "ann", "wrong"); !errors.Is(err, auth.ErrFailed) {
+		_, err := p.CheckWithCache(t.Context(), r, "guesser", "ann", strconv.Itoa(i))
+		if !errors.Is(err, auth.ErrFailed) {
 			t.Fatalf("attempt %d: got %v, want ErrFailed", i, err)
 		}
 	}

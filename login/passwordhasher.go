@@ -28,6 +28,18 @@ const MaxPasswordBytes = 72
 // passwords wait to be hashed.
 var ErrTooManyLogins = errors.New("login: too many failed logins")
 
+// errRepeated is auth.ErrFailed for a wrong password that has come from the same source before. A program with an old
+// password sends it many times a second. That is no new guess, so it is not counted, and costs no hash.
+var errRepeated error = repeatedError{}
+
+type repeatedError struct{}
+
+func (repeatedError) Error() string { return auth.ErrFailed.Error() }
+func (repeatedError) Unwrap() error { return auth.ErrFailed }
+
+// IsRepeated lets the caller limit its log lines: the limit on guesses does not.
+func (repeatedError) IsRepeated() bool { return true }
+
 // PasswordHasher hashes and checks passwords with bcrypt. It computes one hash at a time: on a small
 // board a hash takes a core for a good part of a second, and the rest of the member needs the cores, too.
 // All methods may be called concurrently.
@@ -66,6 +78,7 @@ func (p *PasswordHasher) Hash(ctx context.Context, host, password string) (strin
 // address without the port. Otherwise the error is
 //
 //   - auth.ErrFailed if the password is wrong or the user does not exist; both take the same time,
+//     and a repetition from the same source needs no hash,
 //   - auth.ErrNoPasswordUser if the user can only log in with a certificate,
 //   - auth.ErrNotEnabled if authentication is off,
 //   - ErrTooManyLogins, or
@@ -103,27 +116,36 @@ func (p *PasswordHasher) check(ctx context.Context, rules *auth.Rules, host, nam
 	case u != nil && u.NoPassword:
 		return 0, auth.ErrNoPasswordUser
 	}
+
 	source := sourceOf(host)
 	if err := p.queue.acquire(ctx, source); err != nil {
 		return 0, err
 	}
 	defer p.queue.release()
-	limiter := p.queue.limiter
-	// Ask only after acquire: otherwise parallel guesses could all pass before the first one is counted.
-	if !failureCounted && !limiter.mayTry(source, name, time.Now()) {
-		return 0, ErrTooManyLogins
-	}
+
 	hash := p.dummyHash(rules)
 	if u != nil {
 		hash = u.Hash
 	}
-	if bcrypt.CompareHashAndPassword(hash, []byte(password)) != nil || u == nil {
-		if !failureCounted {
-			limiter.addFailure(source, name, time.Now())
-		}
-		return 0, auth.ErrFailed
+	guess := p.cache.guessOf(source, name, hash, password)
+
+	// Ask only after acquire: otherwise parallel guesses could all pass before the first one is counted.
+	limiter := p.queue.limiter
+	switch {
+	case failureCounted:
+	case p.cache.hasFailed(guess):
+		return 0, errRepeated
+	case !limiter.mayTry(source, name, time.Now()):
+		return 0, ErrTooManyLogins
 	}
-	return rules.Revision(), nil
+
+	if bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil && u != nil {
+		return rules.Revision(), nil
+	}
+	if p.cache.addFailed(guess) {
+		limiter.addFailure(source, name, time.Now())
+	}
+	return 0, auth.ErrFailed
 }
 
 // dummyHash returns a hash to compare with if a user does not exist, so that the time of an answer does

@@ -3,6 +3,7 @@ package login
 import (
 	"context"
 	"errors"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -56,9 +57,9 @@ func TestPasswords(t *testing.T) {
 	// Parallel guesses do not get more attempts.
 	var guesses, refused atomic.Int64
 	var wg sync.WaitGroup
-	for range 2 * maxFailureBurst {
+	for i := range 2 * maxFailureBurst {
 		wg.Go(func() {
-			if _, err := p.Check(t.Context(), r, "guesser", auth.Root, "wrong"); errors.Is(err, ErrTooManyLogins) {
+			if _, err := p.Check(t.Context(), r, "guesser", auth.Root, strconv.Itoa(i)); errors.Is(err, ErrTooManyLogins) {
 				refused.Add(1)
 			} else if errors.Is(err, auth.ErrFailed) {
 				guesses.Add(1)

@@ -197,10 +197,10 @@ func testV2GuessesDoNotBlockOthers(t *testing.T, network *sim.Network) {
 	guesser, root := from("192.0.2.66"), from("192.0.2.1")
 	var wg sync.WaitGroup
 	var refused atomic.Int64
-	for range 200 {
+	for i := range 200 {
 		// Owner: this call; each ends with its answer.
 		wg.Go(func() {
-			switch w := guesser.ask("GET", "/v2/auth/users", "root:guess", ""); w.Code {
+			switch w := guesser.ask("GET", "/v2/auth/users", fmt.Sprint("root:guess", i), ""); w.Code {
 			case 401:
 			case 429:
 				refused.Add(1)
