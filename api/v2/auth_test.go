@@ -273,3 +273,43 @@ func testV2DeniedWriteIsNotLogged(t *testing.T, network *sim.Network) {
 		t.Errorf("the log has grown from %v to %v entries", before, after)
 	}
 }
+
+// TestV2ListingNeedsItsValues checks that the right to a directory's own key shows no value below it.
+func TestV2ListingNeedsItsValues(t *testing.T) { sim.Run(t, testV2ListingNeedsItsValues) }
+
+func testV2ListingNeedsItsValues(t *testing.T, network *sim.Network) {
+	f := newV2API(t, membertest.Start(t, membertest.Config(t, network)))
+	put := func(path, as, body string) {
+		t.Helper()
+		if w := f.ask("PUT", "/v2"+path, as, body); w.Code >= 300 {
+			t.Fatalf("PUT %s: got %d %s", path, w.Code, w.Body)
+		}
+	}
+	for _, key := range []string{"/top", "/app/a", "/app/b", "/app/dir/c", "/app/_hidden"} {
+		put("/keys"+key+"?value=secret", "", "")
+	}
+	put("/auth/users/root", "", `{"user":"root","password":"pw"}`)
+	put("/auth/enable", "", "")
+
+	for i, c := range []struct {
+		reads, path string
+		want        int
+	}{
+		{`"/app"`, "/app", 401},
+		{`"/app"`, "/app?quorum=true", 401},
+		{`"/app","/app/a"`, "/app", 401},
+		{`"/"`, "/", 401},
+		{`"/app","/app/a","/app/b"`, "/app", 200},
+		{`"/app*"`, "/app", 200},
+		{`"/app/*"`, "/app/", 200},
+		{`"/","/top"`, "/", 200},
+	} {
+		name := fmt.Sprint("u", i)
+		put("/auth/roles/"+name, "root:pw", `{"role":"`+name+`","permissions":{"kv":{"read":[`+c.reads+`]}}}`)
+		put("/auth/users/"+name, "root:pw", `{"user":"`+name+`","password":"pw","roles":["`+name+`"]}`)
+
+		if w := f.ask("GET", "/v2/keys"+c.path, name+":pw", ""); w.Code != c.want {
+			t.Errorf("GET %s with rights to %s: got %d %s, want %d", c.path, c.reads, w.Code, w.Body, c.want)
+		}
+	}
+}

@@ -74,7 +74,7 @@ func (h *Handler) get(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 	}
 	view, n, missing := h.cfg.Node.V2().Get(a.path)
 	// Checked after reading, so that a change of permissions before the read counts.
-	if err := h.mayRead(r, a, n); err != nil {
+	if err := h.mayRead(r, a, n, view); err != nil {
 		h.refuse(w, err)
 		return
 	}
@@ -133,20 +133,42 @@ func (h *Handler) withTimeout(r *http.Request) (context.Context, context.CancelF
 // mayRead returns an error unless the sender of r may read the node n, which is nil if there is none. A path
 // with a slash at its end asks for the content of a directory: as in etcd, a user who may read all keys that
 // begin with "/app/" may list "/app/", but not read a file /app that way.
-func (h *Handler) mayRead(r *http.Request, a *keyRequest, n *v2tree.Node) error {
+//
+// listed is the view from which the answer lists a directory; nil for a watch.
+func (h *Handler) mayRead(r *http.Request, a *keyRequest, n *v2tree.Node, listed *v2tree.View) error {
 	key := a.path
 	if a.slash && (n == nil || n.Dir) {
 		key += "/"
 	}
+
 	for again := false; ; again = true {
 		c, err := h.cfg.Caller(r)
+		rules := h.cfg.Node.Rules()
 		if err == nil {
-			err = h.cfg.Node.Rules().V2(c, key, a.recursive, false)
+			err = rules.V2(c, key, a.recursive, false)
+		}
+		if err == nil && listed != nil && n != nil && n.Dir {
+			err = mayReadValuesIn(rules, c, listed, a.path)
 		}
 		if again || !errors.Is(err, auth.ErrOldRevision) { // otherwise the permissions have changed meanwhile
 			return err
 		}
 	}
+}
+
+// mayReadValuesIn returns an error unless the caller may read each value that the listing of a directory shows. etcd
+// asks only for the right to the directory's own key. Here the roles are also those of v3, where that is one key.
+func mayReadValuesIn(rules *auth.Rules, c auth.Caller, view *v2tree.View, dir string) error {
+	if rules.V2(c, dir, true, false) == nil {
+		return nil
+	}
+
+	for key, n := range view.List(dir) {
+		if err := rules.V2(c, key, false, false); err != nil && !n.Dir {
+			return err
+		}
+	}
+	return nil
 }
 
 // setIndexHeaders sets the headers that say how new the answer's data is.

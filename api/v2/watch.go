@@ -21,7 +21,7 @@ const writeTimeout = time.Minute
 func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 	rules := h.cfg.Node.Rules()
 	n, _ := h.cfg.Node.V2().View().Get(a.path) // a watch may wait for a key that does not exist
-	if err := h.mayRead(r, a, n); err != nil {
+	if err := h.mayRead(r, a, n, nil); err != nil {
 		h.refuse(w, err)
 		return
 	}
@@ -55,12 +55,12 @@ func (h *Handler) watch(w http.ResponseWriter, r *http.Request, a *keyRequest) {
 		}
 		if now := h.cfg.Node.Rules(); now != rules {
 			rules = now
-			if h.mayRead(r, a, n) != nil {
+			if h.mayRead(r, a, n, nil) != nil {
 				return
 			}
 		}
 		switch {
-		case a.slash && e.Key == a.path && h.mayRead(r, a, fileInEvent(e)) != nil:
+		case a.slash && e.Key == a.path && h.mayRead(r, a, fileInEvent(e), nil) != nil:
 			continue // a file at the path of a directory that the caller may list
 		case !httpmemory.ReserveAnswer(r, eventMemory(e)):
 			return
