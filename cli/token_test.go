@@ -154,3 +154,22 @@ func TestSecretOfBucket(t *testing.T) {
 		t.Errorf("by variables, without a key: %v", err)
 	}
 }
+
+// TestTokenIsNotStoredAsAFileName checks that a mistaken flag does not put the token into a file that all can read.
+func TestTokenIsNotStoredAsAFileName(t *testing.T) {
+	cleanEnv(t)
+	dir := sim.TempDir(t)
+	file := filepath.Join(dir, "config.yaml")
+	out, err := limpet("config", "set", "--file", file, "--token-file", aToken)
+	if err == nil || !strings.Contains(err.Error(), "LIMPET_TOKEN") || strings.Contains(out+err.Error(), aToken) {
+		t.Errorf("got %q and %v, want a refusal without the token", out, err)
+	}
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the configuration file was written")
+	}
+
+	namedLikeAToken := writeFile(t, strings.Repeat("5f0c8a1e", 4), aToken)
+	if _, err := limpet("config", "set", "--file", file, "--token-file", namedLikeAToken); err != nil {
+		t.Errorf("an existing file: %v", err)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -98,12 +99,22 @@ func givenTokenDamage(given *trust.Token, err error, stored *datadir.Tokens) err
 // invalidTokenFileError means that the file of --token-file has no token.
 type invalidTokenFileError struct{ error }
 
+// checkTokenFileName refuses a token in the place of its file, since paths are printed and stored for all to read. A
+// command may already have made the path absolute.
+func checkTokenFileName(path string) error {
+	_, tokenErr := trust.ParseToken(filepath.Base(path))
+	if _, fileErr := os.Stat(path); tokenErr == nil && fileErr != nil {
+		return errors.New("--token-file needs a file name, but got a token: pass the token in LIMPET_TOKEN")
+	}
+	return nil
+}
+
 // GivenToken returns the token that an operator gives by flag, variable or file; nil: none.
 func GivenToken(c *Config, log *slog.Logger) (*trust.Token, error) {
 	text := c.Token
 	if c.TokenFile != "" {
-		if _, err := trust.ParseToken(c.TokenFile); err == nil {
-			return nil, errors.New("--token-file needs a file name, but got a token: pass the token in LIMPET_TOKEN")
+		if err := checkTokenFileName(c.TokenFile); err != nil {
+			return nil, err
 		}
 		data, err := textfile.Read(c.TokenFile)
 		if err != nil {
