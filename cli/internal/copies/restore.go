@@ -293,6 +293,11 @@ func (r *backupRestore) useLine(line *archive.Line) (err error) {
 		}
 	}
 
+	if r.keys != nil && !line.Summary().Encrypted {
+		_, _ = fmt.Fprintln(r.c.App.ErrWriter, "warning: the recovery key is not used, since this backup is not "+
+			"encrypted. If it should be, someone may have replaced it")
+	}
+
 	line.Keys = r.keys
 	r.line = line
 	return r.checkTime()
