@@ -26,6 +26,9 @@ const (
 	// is asked. The command for the next node carries them, and doctor compares them. Every other flag is the node's
 	// own. So are timeouts, since a slow board may need longer ones, and the backup's flags, which members pass on.
 	OfCluster
+	// Access flags decide who may connect or log in. Each is OfCluster, or says with ownAccess why the next node is safe
+	// without it. Package e2e/internal/access has a row for each, with a client that gets in and one that does not.
+	Access
 
 	// Path is a file or folder that the backup does not take along. The token in use may be another than the one in
 	// its file, and the recovery key does not belong into the backup that it opens.
@@ -70,6 +73,7 @@ type Flag struct {
 	Choices   []string // the allowed values; nil: all
 	NewerName string   // the newer name of the same flag, or empty
 	traits    Trait
+	whyOwn    string // see ownAccess
 }
 
 // Is reports whether f has one of the traits in t.
@@ -86,6 +90,19 @@ func (f Flag) Text() string {
 func (f Flag) with(t Trait) Flag {
 	f.traits |= t
 	return f
+}
+
+// The reasons for ownAccess.
+const (
+	onlyOpens    = "its default admits the fewest clients"
+	hasAddresses = "it names the node's own addresses"
+	isInCommand  = "the command for the next node has it in its own way, and the cluster checks it at the join"
+)
+
+// ownAccess marks an Access flag that the command for the next node does not carry, and that doctor does not compare.
+func (f Flag) ownAccess(reason string) Flag {
+	f.whyOwn = reason
+	return f.with(Access)
 }
 
 // Flags is a table of flags.
