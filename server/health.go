@@ -50,7 +50,9 @@ func (h *healthReader) health() *cluster.Health {
 		out.DatabaseBytes = r.store.Stats().Size
 		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())
 		out.ServesK3s = out.ServesK3s || h.cfg.K3s
-		if !r.node.Rules().Enabled() {
+		if rules := r.node.Rules(); rules.Enabled() {
+			out.Findings = append(out.Findings, settings.AuthFindings(h.cfg, rules)...)
+		} else {
 			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
-	"limpet/internal/shell"
 	"limpet/login"
 	"limpet/server/clientport"
 )
@@ -41,6 +40,10 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 	if settings.RestrictsCallers(&c.ClientTLS) && !c.ClientTLS.ClientAuth && c.ClientTLS.TrustedCA == "" {
 		log.Warn("restrictions on client certificates have no effect, since none is required; " +
 			"give --client-cert-auth")
+	}
+	restrictsPeers := settings.RestrictsCallers(&c.PeerTLS) || c.PeerTLS.TrustedCA != ""
+	if restrictsPeers && c.PeerTLS.Cert == "" {
+		log.Warn("restrictions on peer certificates have no effect without --peer-cert-file")
 	}
 	if c.PeerTLS.Cert != "" && c.PeerCerts == nil {
 		log.Warn("--peer-cert-file has no effect: no URL of --listen-peer-urls is https")
@@ -138,17 +141,6 @@ func openFinding(c *settings.Start, urls []string) finding.Finding {
 		return f
 	}
 
-	command := shell.New("limpet", "config", "set", "--restart", "--client-cert-auth")
-	if c.ClientTLS.Cert == "" {
-		command = command.With("--auto-tls")
-	}
-	for _, flag := range settings.FlagsOf(&c.Config) {
-		isAdvertised := flag.Name == "advertise-client-urls" && !c.IsUnset(flag.Name)
-		hasClientURLs := isAdvertised || flag.Is(settings.ListenURLs)
-		if hasClientURLs && strings.Contains(flag.Text(), "http:") {
-			command = command.With("--"+flag.Name, strings.ReplaceAll(flag.Text(), "http:", "https:"))
-		}
-	}
-	f.Command = command.String()
+	f.Command = settings.RequireCertsCommand(c)
 	return f
 }
