@@ -1,0 +1,5 @@
+//go:build !linux
+
+package access
+
+func testPeerInterface(t *trial) { t.Skip("network namespaces need Linux") }
