@@ -59,6 +59,9 @@ func (a *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 	return &pb.AuthStatusResponse{Header: a.s.fillHeader(&pb.ResponseHeader{}), Enabled: rules.Enabled(), AuthRevision: rules.Revision()}, nil
 }
 
+// maxKeptNameBytes is the longest name of an unknown user that a waiting login keeps.
+const maxKeptNameBytes = 1024
+
 // Authenticate implements pb.AuthServer. It checks the password before it proposes the login, since that
 // takes long. The login only succeeds if the rules have not changed in between.
 func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
@@ -68,10 +71,8 @@ func (a *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	from := remoteHost(ctx)
 	// Many requests can wait for their check, so each only keeps what it needs.
 	name, password := r.Name, strings.Clone(r.Password[:min(len(r.Password), login.MaxPasswordBytes)])
-	if a.s.rules().User(name) == nil {
-		// The name may be a password, or very long. Unknown names must stay distinct, as those of users are: otherwise
-		// the limit on guesses would show which users exist.
-		name = login.Digest(name)
+	if len(name) > maxKeptNameBytes && a.s.rules().User(name) == nil {
+		name = login.Digest(name) // unknown names must stay distinct, or the limit on guesses shows which users exist
 	}
 	r.Name, r.Password = "", ""
 	for {

@@ -84,20 +84,15 @@ func (c *passwordCache) hasFailed(g guess) bool {
 	return c.wrong[g]
 }
 
-// addFailed records a failed guess, and reports whether it is new.
-func (c *passwordCache) addFailed(g guess) bool {
+func (c *passwordCache) addFailed(g guess) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.addFailedLocked(g)
+	c.addFailedLocked(g)
 }
 
-func (c *passwordCache) addFailedLocked(g guess) bool {
-	if c.wrong[g] {
-		return false
-	}
+func (c *passwordCache) addFailedLocked(g guess) {
 	makeRoom(c.wrong)
 	c.wrong[g] = true
-	return true
 }
 
 // cacheResult is the result of comparing a password with the cache.
@@ -116,19 +111,21 @@ const (
 // guesses could be compared with the cache.
 func (c *passwordCache) checkAndCount(l *guessLimiter, now time.Time, source, name string, hash []byte, password string) (cacheResult, error) {
 	mac := c.mac(password)
+	guess := c.guessOf(source, name, hash, password)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	entry, ok := c.entries[name]
 	switch {
 	case !ok || entry.hash != string(hash):
 		return cacheMiss, nil
+	case c.wrong[guess]: // before the limit, as for a user who is not in the cache
+		return cacheMiss, errRepeated
 	case !l.mayTry(source, name, now):
 		return cacheMiss, ErrTooManyLogins
 	case hmac.Equal(mac[:], entry.mac[:]):
 		return cacheMatch, nil
-	case !c.addFailedLocked(c.guessOf(source, name, hash, password)):
-		return cacheMiss, errRepeated
 	}
+	c.addFailedLocked(guess)
 	l.addFailure(source, name, now)
 	return cacheMismatch, nil
 }

@@ -142,7 +142,8 @@ func (p *PasswordHasher) check(ctx context.Context, rules *auth.Rules, host, nam
 	if bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil && u != nil {
 		return rules.Revision(), nil
 	}
-	if p.cache.addFailed(guess) {
+	if !failureCounted {
+		p.cache.addFailed(guess)
 		limiter.addFailure(source, name, time.Now())
 	}
 	return 0, auth.ErrFailed

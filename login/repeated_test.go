@@ -115,3 +115,25 @@ func TestWrongPasswordsAreBounded(t *testing.T) {
 		t.Errorf("got %d wrong passwords, want at most %d, and the newest one", len(c.wrong), maxCachedPasswords)
 	}
 }
+
+// TestRepetitionBeyondTheLimit checks that the answer is the same for a user in the cache as for an unknown name.
+func TestRepetitionBeyondTheLimit(t *testing.T) {
+	forEachCheck(t, func(t *testing.T, p *PasswordHasher, check checkFunc) {
+		r := rulesWithPasswords(t, p)
+		if _, err := check(t.Context(), r, "h", "ann", "right"); err != nil {
+			t.Fatal(err)
+		}
+
+		for _, name := range []string{"ann", "none"} {
+			for i := range maxFailureBurst {
+				_, _ = check(t.Context(), r, "h", name, strconv.Itoa(i))
+			}
+			if _, err := check(t.Context(), r, "h", name, "new"); !errors.Is(err, ErrTooManyLogins) {
+				t.Errorf("a new guess for %s: got %v, want ErrTooManyLogins", name, err)
+			}
+			if _, err := check(t.Context(), r, "h", name, "0"); !errors.Is(err, errRepeated) {
+				t.Errorf("the first guess for %s again: got %v, want errRepeated", name, err)
+			}
+		}
+	})
+}
