@@ -312,4 +312,10 @@ func testV2ListingNeedsItsValues(t *testing.T, network *sim.Network) {
 			t.Errorf("GET %s with rights to %s: got %d %s, want %d", c.path, c.reads, w.Code, w.Body, c.want)
 		}
 	}
+
+	const onlyApp = `{"role":"guest","grant":{"kv":{"read":["/app"]}},"revoke":{"kv":{"read":["/*"]}}}`
+	put("/auth/roles/guest", "root:pw", onlyApp)
+	if w := f.ask("GET", "/v2/keys/app", "", ""); w.Code != 200 {
+		t.Errorf("a guest with the right to /app: got %d %s, want the listing, as from etcd", w.Code, w.Body)
+	}
 }

@@ -158,8 +158,10 @@ func (h *Handler) mayRead(r *http.Request, a *keyRequest, n *v2tree.Node, listed
 
 // mayReadValuesIn returns an error unless the caller may read each value that the listing of a directory shows. etcd
 // asks only for the right to the directory's own key. Here the roles are also those of v3, where that is one key.
+// Only v2 has anonymous clients, so they keep etcd's rule.
 func mayReadValuesIn(rules *auth.Rules, c auth.Caller, view *v2tree.View, dir string) error {
-	if rules.V2(c, dir, true, false) == nil {
+	isGuest := c == auth.Caller{}
+	if isGuest || rules.V2(c, dir, true, false) == nil {
 		return nil
 	}
 
