@@ -74,7 +74,9 @@ func addMemberFlags(args []string) ([]string, error) {
 		return args, err
 	}
 	for _, flag := range []string{"endpoints", "cacert", "cert", "key", "user"} { // as for the other commands
-		if value := os.Getenv("LIMPET_" + strings.ToUpper(flag)); value != "" && etcdctlFlagValue(args, flag) == "" {
+		isTyped := slices.Contains(args, "--"+flag) || slices.Contains(args, "--"+flag+"=") // even with an empty value
+		value := os.Getenv("LIMPET_" + strings.ToUpper(flag))
+		if value != "" && !isTyped && etcdctlFlagValue(args, flag) == "" {
 			if err := os.Setenv(etcdctlVariable(flag), value); err != nil {
 				return nil, err
 			}
