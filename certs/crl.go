@@ -6,6 +6,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"limpet/textfile"
@@ -43,7 +44,10 @@ func readCRLs(file string) (revocations, error) {
 	return revoked, nil
 }
 
-const pemBegin = "-----BEGIN "
+const (
+	pemBegin = "-----BEGIN "
+	padding  = " \t\r\n\x00" // may follow a list
+)
 
 // parseCRLs parses one or more lists that were joined, as by cat. They must all be DER, or all be PEM.
 func parseCRLs(data []byte) (_ revocations, err error) {
@@ -59,7 +63,7 @@ func parseCRLs(data []byte) (_ revocations, err error) {
 		if err != nil {
 			return nil, err
 		}
-		data = bytes.TrimLeft(data[len(list.Raw):], " \t\r\n")
+		data = bytes.TrimLeft(data[len(list.Raw):], padding)
 
 		issuer := list.Issuer.String()
 		if revoked[issuer] == nil {
@@ -72,11 +76,14 @@ func parseCRLs(data []byte) (_ revocations, err error) {
 	return revoked, nil
 }
 
-// joinCRLBlocks returns the content of the PEM blocks, without certificates and keys. It decodes each block by itself,
+// joinCRLBlocks returns the content of the PEM blocks that are revocation lists. It decodes each block by itself,
 // because pem.Decode skips a damaged one without an error.
 func joinCRLBlocks(text string) (der []byte, err error) {
+	isComment := func(line string) bool { return strings.HasPrefix(line, "#") }
+	text = strings.Join(slices.DeleteFunc(strings.Split(text, "\n"), isComment), "\n")
+
 	blocks := strings.Split(text, pemBegin)[1:]
-	hasBinary := strings.ContainsAny(text, "\x00\x02") // each list in DER or UTF-16 has one of these bytes
+	hasBinary := strings.ContainsAny(strings.TrimRight(text, padding), "\x00\x02") // as each list in DER or UTF-16
 	if hasBinary || strings.Count(text, "-----END ") != len(blocks) {
 		return nil, errors.New("each list must be a whole PEM block; openssl crl converts DER")
 	}
@@ -86,7 +93,7 @@ func joinCRLBlocks(text string) (der []byte, err error) {
 		if block == nil {
 			return nil, fmt.Errorf("PEM block %d is damaged", i+1)
 		}
-		if block.Type != "CERTIFICATE" && !strings.HasSuffix(block.Type, " KEY") {
+		if strings.Contains(block.Type, "CRL") || strings.Contains(block.Type, "REVOCATION") {
 			der = append(der, block.Bytes...)
 		}
 	}

@@ -32,6 +32,7 @@ func TestEachListCounts(t *testing.T) {
 	derA, pemA := listOf(t, a, ofA)
 	derB, pemB := listOf(t, b, ofB)
 	_, emptyB := listOf(t, b)
+	_, keptB := listOf(t, b, kept)
 	certificate := string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: a.Cert.Raw}))
 
 	for name, text := range map[string]string{
@@ -43,6 +44,10 @@ func TestEachListCounts(t *testing.T) {
 		"a mark between":      pemA + "\ufeff" + pemB,
 		"comments":            "Issuer: a\n" + pemA + "# M\xfcller\n" + pemB + "the end",
 		"with a certificate":  certificate + pemA + certificate + pemB,
+		"with parameters":     pemA + pemB + strings.ReplaceAll(certificate, "CERTIFICATE", "EC PARAMETERS"),
+		"one commented out":   pemA + "# " + strings.ReplaceAll(keptB, "\n", "\n# ") + "\n" + pemB,
+		"padded PEM":          pemA + pemB + "\x00",
+		"padded DER":          derA + derB + "\x00",
 		"with another header": pemA + strings.ReplaceAll(pemB, "X509 CRL", "CRL"),
 	} {
 		revoked, err := parseCRLs([]byte(text))
