@@ -80,3 +80,23 @@ func TestRestoredRootWithoutPassword(t *testing.T) {
 	m.Must("cd /root && LIMPET_TOKEN=$(cat token) limpet config set --force --restart")
 	m.waitOutput(oldClient, "1")
 }
+
+// TestDamagedListStopsNoMember checks that install.sh finds a damaged revocation list before it restarts the member.
+func TestDamagedListStopsNoMember(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.Must("mkdir /etc/lists")
+	pki.New(t, "clients").Revoke(m.Path("/etc/lists/crl"))
+	m.Must("chmod 644 /etc/lists/crl")
+	m.typeLine("sh install.sh --auto-tls --client-cert-auth --listen-client-urls https://127.0.0.1:2379 " +
+		"--client-crl-file /etc/lists/crl")
+	const showPID = "systemctl show --value --property MainPID limpet"
+	pid := m.Must(showPID)
+
+	m.Must("printf 'a second list, cut' >>/etc/lists/crl")
+	checkSays(t, m.waitWarning("certificate-unusable").Text, "/etc/lists/crl")
+	checkSays(t, m.typeRefused("INSTALL_LIMPET_FORCE_RESTART=true sh install.sh"), "/etc/lists/crl", "damaged")
+	if now := m.Must(showPID); now != pid {
+		t.Errorf("the member's process was %s, and is now %s", pid, now)
+	}
+}

@@ -3,14 +3,17 @@ package change
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"limpet/certs"
 	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
@@ -70,8 +73,22 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	if layer := disks.Of(c.file).Memory; layer != "" && !o.ByInstaller {
 		c.warn("%s is in memory (%s), so this change is lost at the next boot", c.file, layer)
 	}
-	if err := cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkStop(ctx, o)); err != nil {
+	err = cmp.Or(c.checkFolders(o), c.checkMove(ctx, o), c.checkToken(ctx, o), c.checkCRLs(), c.checkStop(ctx, o))
+	if err != nil {
 		return fmt.Errorf("%w. Nothing was changed", err)
+	}
+	return nil
+}
+
+// checkCRLs keeps an upgrade from stopping a member that could not start again: releases up to v0.9.0 read only the
+// first list of a file. A file that cannot be opened may come later.
+func (c *Change) checkCRLs() error {
+	noCertificate := func(net.Addr, bool) (*tls.Certificate, error) { return nil, nil }
+	for _, file := range []string{c.next.ClientTLS.CRL, c.next.PeerTLS.CRL} {
+		_, err := certs.Open(certs.Config{Files: certs.Files{CRL: file}, Issued: noCertificate})
+		if err != nil && !errors.As(err, new(*os.PathError)) {
+			return err
+		}
 	}
 	return nil
 }
