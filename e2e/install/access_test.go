@@ -36,7 +36,9 @@ func TestNextNodeGetsThePeerRules(t *testing.T) {
 
 	first.typeLine("sh install.sh --peer-cert-file /etc/peer/crt --peer-key-file /etc/peer/key " +
 		"--peer-trusted-ca-file /etc/peer/ca --peer-cert-allowed-cn member")
-	second.typeLine(printedLine(t, first.typeLine("sudo limpet member add-node"), joinText))
+	screen := first.typeLine("sudo limpet member add-node")
+	checkSays(t, screen, "must also allow")
+	second.typeLine(printedLine(t, screen, joinText))
 	first.waitFinding("members-alike")
 
 	knock := func(m *Machine) string {

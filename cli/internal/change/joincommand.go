@@ -44,6 +44,10 @@ func (c *Change) JoinSteps() (steps []string) {
 		steps = append(steps, "Copy these files to the same paths on the new node: "+shell.Line(files...)+
 			". A certificate must be valid for that node, and the user limpet must be able to read the files.")
 	}
+	if values["peer-cert-allowed-cn"]+values["peer-cert-allowed-hostname"] != "" {
+		steps = append(steps, "On each member and in the command below, --peer-cert-allowed-cn or "+
+			"--peer-cert-allowed-hostname must also allow the new node's certificate.")
+	}
 	return steps
 }
 
