@@ -59,7 +59,8 @@ func TestPasswords(t *testing.T) {
 	var wg sync.WaitGroup
 	for i := range 2 * maxFailureBurst {
 		wg.Go(func() {
-			if _, err := p.Check(t.Context(), r, "guesser", auth.Root, strconv.Itoa(i)); errors.Is(err, ErrTooManyLogins) {
+			_, err := p.Check(t.Context(), r, "guesser", auth.Root, strconv.Itoa(i))
+			if errors.Is(err, ErrTooManyLogins) {
 				refused.Add(1)
 			} else if errors.Is(err, auth.ErrFailed) {
 				guesses.Add(1)

@@ -26,8 +26,8 @@ const (
 	// is asked. The command for the next node carries them, and doctor compares them. Every other flag is the node's
 	// own. So are timeouts, since a slow board may need longer ones, and the backup's flags, which members pass on.
 	OfCluster
-	// Access flags decide who may connect or log in. Each is OfCluster, or says with ownAccess why the next node is safe
-	// without it. Package e2e/internal/access has a row for each, with a client that gets in and one that does not.
+	// Access flags decide who may connect or log in. Each is OfCluster, or says with ownAccess why the next node is
+	// safe without it. Package e2e/internal/access tests each with a client that gets in and one that does not.
 	Access
 
 	// Path is a file or folder that the backup does not take along. The token in use may be another than the one in
