@@ -24,6 +24,10 @@ var intendedDifferences = map[string]string{
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 
+	"limpet etcdctl with LIMPET_USER":  "it ignored the variable, and with client certificates ran as root",
+	"GET /v2/keys/DIR":                 "a user with the right to that one key got the values below it",
+	"a damaged second revocation list": "it was ignored, so revoked certificates were admitted",
+
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 

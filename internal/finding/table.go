@@ -313,13 +313,13 @@ var (
 			"and then require them on each such node:").
 		Run("limpet help security/tls-for-clients")
 	OpenToGuests = MemberOpen.Run("limpet etcdctl --user root role get guest").
-			saying("Clients of the v2 API on " + ThisMember + " need no login: they have the rights of the role guest.").
-			Advise("If that is not intended, give the role another name, or set --enable-v2=false. To see its rights:")
+			saying("Clients of the v2 API on " + ThisMember + " need no login: they get the rights of the role guest.").
+			Advise("If that is not intended, move its rights to another role, or set --enable-v2=false. To see them:")
 	RootLockedOut = declare("root-locked-out", Security, Warning).Run("limpet help security/if-root-cannot-log-in").
 			saying("Nobody can log in as root on " + ThisMember + ": authentication is on, and no user with the role " +
 			"root has a password or a certificate that this member accepts.").
 		Advise("After a restore, clients need the old TLS flags and the old token; see " +
-			"limpet help security/if-root-cannot-log-in. To get in with a certificate:")
+			"limpet help security/if-root-cannot-log-in. To get in, require a certificate of every client:")
 	PeersWithoutTLS = declare("peers-without-tls", Security, Warning).
 			Advise("Finish the change to TLS, as limpet help security/tls-between-members describes.")
 	PlainClients = declare("plain-clients", Security, Note).with(LoggedByOwner).
