@@ -21,19 +21,39 @@ import (
 // thisMachine describes the machine on which a backup is restored.
 type thisMachine struct {
 	hostname, board string
-	hasAddress      func(netip.Addr) bool
+	addresses       []netip.Prefix // with their networks; nil: unknown
 }
 
 func describeThisMachine() thisMachine {
 	hostname, _ := os.Hostname() // without it, the machine is recognised by its board only
-	return thisMachine{hostname: hostname, board: server.BoardID(), hasAddress: func(a netip.Addr) bool {
-		all, err := net.InterfaceAddrs()
-		return err != nil || slices.ContainsFunc(all, func(own net.Addr) bool {
-			prefix, err := netip.ParsePrefix(own.String())
-			return err == nil && prefix.Addr().Unmap() == a.Unmap().WithZone("")
-		})
-	}}
+	m := thisMachine{hostname: hostname, board: server.BoardID()}
+
+	all, _ := net.InterfaceAddrs() // without them, all addresses stay
+	for _, own := range all {
+		if prefix, err := netip.ParsePrefix(own.String()); err == nil {
+			m.addresses = append(m.addresses, prefix)
+		}
+	}
+	return m
 }
+
+func (m thisMachine) lacksAddress(a netip.Addr) bool {
+	isSame := func(own netip.Prefix) bool { return own.Addr().Unmap() == a.Unmap().WithZone("") }
+	return m.addresses != nil && !a.IsLoopback() && !a.IsUnspecified() && !slices.ContainsFunc(m.addresses, isSame)
+}
+
+// addressNear returns the address of this machine in the network of a. Without one, it returns loopback, which opens
+// no port to another network.
+func (m thisMachine) addressNear(a netip.Addr) netip.Addr {
+	for _, own := range m.addresses {
+		if own.Contains(a) && a.IsGlobalUnicast() {
+			return own.Addr()
+		}
+	}
+	return loopback
+}
+
+var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // find returns the index of the member that has run on this machine, or -1. Several members may share a board, and
 // many boards have the host name of their image, so a match of both counts most.
@@ -121,19 +141,22 @@ func (f *oldFlags) leaveOut(reason string, matches func(flag string) bool) {
 }
 
 // adaptAddresses replaces the addresses in a flag that this machine does not have: the member could not listen there.
-// Loopback takes their place, which opens no port to another network. Only members with a token get the defaults for
-// their peers.
+// Only members with a token get the defaults for their peers.
 func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
+	isForPeers := !strings.Contains(flag, "-client-") && !strings.Contains(flag, "-metrics-")
 	var values, lacking []string
 	for _, value := range cmdline.SplitList(f.values[flag]) {
 		host, _, _ := net.SplitHostPort(value)
 		if u, err := url.Parse(value); err == nil && u.Host != "" {
 			host = u.Hostname()
 		}
-		a, err := netip.ParseAddr(host)
-		if err == nil && !a.IsLoopback() && !a.IsUnspecified() && !m.hasAddress(a) {
+		if a, err := netip.ParseAddr(host); err == nil && m.lacksAddress(a) {
 			lacking = append(lacking, host)
-			value = strings.NewReplacer("["+host+"]", "127.0.0.1", host, "127.0.0.1").Replace(value)
+			own := m.addressNear(a)
+			if isForPeers { // such a member has no peers any more, and its port may have no TLS
+				own = loopback
+			}
+			value = strings.Replace(value, net.JoinHostPort(host, ""), net.JoinHostPort(own.String(), ""), 1)
 		}
 		value = strings.Replace(value, "//localhost:", "//127.0.0.1:", 1) // the port can be opened only once
 		if !slices.Contains(values, value) {
@@ -143,9 +166,10 @@ func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
 	if len(lacking) == 0 {
 		return
 	}
-	result := "has 127.0.0.1 instead"
+
 	f.values[flag] = strings.Join(values, ",")
-	if hasToken && !strings.Contains(flag, "-client-") && !strings.Contains(flag, "-metrics-") {
+	result := "is now " + f.values[flag]
+	if hasToken && isForPeers {
 		result = "was left out"
 		delete(f.values, flag)
 	}

@@ -16,7 +16,9 @@ import (
 	"limpet/server"
 )
 
-var testMachine = thisMachine{hostname: "pi", board: "b2", hasAddress: func(a netip.Addr) bool { return a.String() == "10.0.0.2" }}
+var testMachine = thisMachine{hostname: "pi", board: "b2", addresses: []netip.Prefix{
+	netip.MustParsePrefix("10.0.0.2/29"), netip.MustParsePrefix("fd01::2/64"), netip.MustParsePrefix("203.0.113.2/32"),
+}}
 
 func TestChooseMember(t *testing.T) {
 	// A member is NAME or NAME/BOARD. The result has ? if the machine does not take its place.
@@ -70,6 +72,11 @@ func TestAdaptFlags(t *testing.T) {
 		{what: "addresses that it lacks", want: "listen-client-urls=https://127.0.0.1:1,http://127.0.0.1:2",
 			old: "listen-client-urls=https://10.0.0.9:1,https://127.0.0.1:1,http://[fd00::9]:2 " +
 				"listen-peer-urls=https://10.0.0.9:3 gossip-address=10.0.0.9:4"},
+		{what: "new addresses in the old networks", noToken: true,
+			old: "listen-client-urls=https://10.0.0.1:1,https://[fd01::1]:1 advertise-client-urls=https://10.0.0.1:1 " +
+				"listen-peer-urls=http://10.0.0.1:3",
+			want: "listen-client-urls=https://10.0.0.2:1,https://[fd01::2]:1 " +
+				"advertise-client-urls=https://10.0.0.2:1 listen-peer-urls=http://127.0.0.1:3"},
 		{what: "localhost", old: "listen-client-urls=http://10.0.0.9:1,http://localhost:1", want: "listen-client-urls=http://127.0.0.1:1"},
 		{what: "plain peers", noToken: true, old: "listen-peer-urls=http://10.0.0.9:3", want: "listen-peer-urls=http://127.0.0.1:3"},
 		{what: "no token", noToken: true, want: "listen-peer-urls=http://localhost:2380"},
