@@ -498,6 +498,8 @@ make_user() {
 		as_root addgroup -S "$SERVICE_USER" 2>/dev/null || true
 		as_root adduser -S -D -H ${uid:+-u "$uid"} -g 'limpet service' -h "$DATA" -s /sbin/nologin -G "$SERVICE_USER" "$SERVICE_USER"
 	fi || fatal "the user $SERVICE_USER cannot be created"
+	# After the join, the cluster's backup may show that another ID is right.
+	if [ -z "$USER_ID" ] && command -v usermod >/dev/null 2>&1; then NEW_USER=true; fi
 }
 
 # quoted is a word as sh reads it.
@@ -903,7 +905,7 @@ advise() {
 		"INSTALL_LIMPET_RESTORE_FROM=$RESTORE_FROM" "INSTALL_LIMPET_COMMAND=$limpet" "INSTALL_LIMPET_SUDO=$sudo" \
 		"INSTALL_LIMPET_TERMINAL=$terminal" "INSTALL_LIMPET_PIPE=$pipe" "INSTALL_LIMPET_SCRIPT=$script" \
 		"INSTALL_LIMPET_FIRST=$FIRST" "INSTALL_LIMPET_BRIEF=$BRIEF" "INSTALL_LIMPET_K3S_NEXT=$K3S_NEXT" \
-		"$BIN" config set --file "$CONFIG"
+		"INSTALL_LIMPET_NEW_USER=$NEW_USER" "$BIN" config set --file "$CONFIG"
 }
 
 # --- a witness ------------------------------------------------------------------
@@ -1069,7 +1071,7 @@ main() {
 		esac
 		[ "$word" = --verbose ] || ARGUMENTS="$ARGUMENTS $(quoted "$word")"
 	done
-	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' ALLOW_WRITE='' DROPPED_TOKEN='' BRIEF='' K3S_NEXT=''
+	DRY_RUN='' IMAGE='' WITH_K3S='' USER_ID='' ALLOW_WRITE='' DROPPED_TOKEN='' BRIEF='' K3S_NEXT='' NEW_USER=''
 	[ ! -t 1 ] || BRIEF=true
 	RESTORE_FROM='' RESTORE_FLAGS='' TO_RESTORE=''
 	SKIP_ENABLE=$(switch SKIP_ENABLE)

@@ -17,10 +17,12 @@ import (
 	"syscall"
 
 	"limpet/backup"
+	"limpet/cluster"
 	"limpet/internal/disks"
 	"limpet/internal/fileutil"
 	"limpet/internal/shell"
 	"limpet/safefile"
+	"limpet/server"
 	"limpet/server/datadir"
 )
 
@@ -122,13 +124,41 @@ func (c *Change) otherUserError(dir string, id int) error {
 		where = fmt.Sprintf("on each other node, since their ID belongs to %s here", other.Username)
 	}
 
-	name := c.serviceName()
-	dirs := []string{c.beside("."), c.next.DataDir, c.defaultDataDir() + ".site", c.next.WALDir, c.next.Snapshots.Dir}
-	dirs = slices.DeleteFunc(append(dirs, dir), func(path string) bool { return path == "" })
-	script := fmt.Sprintf("%s; usermod -u %d limpet && find %s -nouser -exec chown -h limpet {} +; %s",
-		shell.Line(command(name, "stop")...), id, shell.Line(dirs...), shell.Line(command(name, "start")...))
 	return fmt.Errorf("the user limpet has the same ID on all nodes that write to %s. Run this %s:\n    %s\n"+
-		"For NFS with root_squash, see limpet help places/nfs", dir, where, shell.Line("sudo", "sh", "-c", script))
+		"For NFS with root_squash, see limpet help places/nfs",
+		dir, where, shell.Line("sudo", "sh", "-c", c.changeUserScript(&c.next, id, dir)))
+}
+
+// changeUserScript returns a script that gives the service's user another ID, together with its files and those in
+// more. It restarts the service.
+func (c *Change) changeUserScript(cfg *server.Config, id int, more ...string) string {
+	name := c.serviceName()
+	dirs := []string{c.beside("."), cfg.DataDir, c.defaultDataDir() + ".site", cfg.WALDir, cfg.Snapshots.Dir}
+	dirs = slices.DeleteFunc(append(dirs, more...), func(path string) bool { return path == "" })
+	return fmt.Sprintf("%s; usermod -u %d limpet && find %s -nouser -exec chown -h limpet {} +; %s",
+		shell.Line(command(name, "stop")...), id, shell.Line(dirs...), shell.Line(command(name, "start")...))
+}
+
+// takeBackupOwnerID gives a user that install.sh has just made the ID with which the cluster writes its backup. A join
+// line without --user-id does not tell that ID: v0.9.0 meant 800, and v0.8.0 left the choice to useradd.
+func (c installation) takeBackupOwnerID(ctx context.Context, r *cluster.Report) {
+	const firstIDOfPeople = 1000
+	dir := server.ClusterBackupFlags(r)["backup"]
+	if installer("NEW_USER") == "" || !filepath.IsAbs(dir) {
+		return
+	}
+	owner, _ := safefile.OwnerOf(dir) // doctor reports a directory that this node cannot see
+	if owner == nil || owner.UID >= firstIDOfPeople {
+		return
+	}
+	if _, err := user.LookupId(strconv.Itoa(owner.UID)); err == nil {
+		return // the service's user has that ID, or another one needs it
+	}
+
+	c.info("giving the user limpet the ID %d, which owns the cluster's backup in %s", owner.UID, dir)
+	if _, err := Output(ctx, "sh", "-c", c.changeUserScript(&c.old, owner.UID)); err != nil {
+		c.alert("that has failed: %v. Run limpet doctor", err)
+	}
 }
 
 // makeBackupFolder lets the service write to dir. Its error continues the words "there is no backup until".

@@ -53,6 +53,7 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 		if err := c.checkAdmitted(r); err != nil {
 			return true, err
 		}
+		c.takeBackupOwnerID(ctx, r)
 		c.warnOfWaiting(r)
 		c.Node().WarnOfLostAuth(ctx, c.warnings)
 		c.warnOfDifferences(r)
