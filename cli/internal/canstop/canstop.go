@@ -28,7 +28,7 @@ const Description = "The command fails if stopping this member would lose the qu
 type Votes struct {
 	Total    int      // with its own; 0: it has no vote, or does not run
 	Missing  []string // names of the others that cannot vote now
-	Failed   []string // of those that answer, but have not stored a test write, or have a full disk
+	Failed   []string // of those that answer, but have not stored a test write, have a full disk, or serve no clients
 	Untested []string // of those that answer, and could not be asked to write
 	// Obstacle says why it could not come back after a stop; empty if nothing is known against that.
 	Obstacle string

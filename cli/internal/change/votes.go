@@ -19,6 +19,7 @@ func MemberVotes(r *cluster.Report) (v canstop.Votes) {
 		return canstop.Votes{Obstacle: strings.TrimSuffix(r.Findings[i].Text, ".")}
 	}
 	hasVote := false
+	servesClients := r.Waiting != finding.WaitsForAuth
 	for _, m := range r.Members {
 		if m.Role != "leader" && m.Role != "voter" && m.Role != "witness" {
 			continue
@@ -34,6 +35,8 @@ func MemberVotes(r *cluster.Report) (v canstop.Votes) {
 			v.Failed = append(v.Failed, m.Name)
 		case len(r.Alarms) == 0 && m.Health != nil && slices.ContainsFunc(m.Health.Disks, cluster.DiskHealth.IsFull):
 			v.Failed = append(v.Failed, m.Name) // a quorum that needs this disk raises the alarm NOSPACE
+		case servesClients && m.Health != nil && slices.ContainsFunc(m.Health.Findings, finding.AuthLost.Matches):
+			v.Failed = append(v.Failed, m.Name) // it votes, but cannot take over this member's clients
 		case m.TestWrite == "":
 			v.Untested = append(v.Untested, m.Name)
 		}

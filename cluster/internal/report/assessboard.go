@@ -72,7 +72,7 @@ func (r *Report) assessHealth(name string, h *Health) {
 	for _, d := range h.Disks {
 		own = append(own, d.findings(h.DatabaseBytes)...)
 	}
-	h.Findings = nil
+	h.Findings = slices.DeleteFunc(slices.Clone(h.Findings), isNotAuthLost) // see waitsForAuth
 	for _, f := range own {
 		f.Member = name
 		if finding.AuthLost.Matches(f) && name != r.Name { // this member serves, or has the finding itself
@@ -80,6 +80,13 @@ func (r *Report) assessHealth(name string, h *Health) {
 		}
 		r.add(f)
 	}
+}
+
+func isNotAuthLost(f finding.Finding) bool { return !finding.AuthLost.Matches(f) }
+
+// waitsForAuth reports whether the member serves no clients, since its data has lost authentication.
+func (m *MemberReport) waitsForAuth() bool {
+	return slices.ContainsFunc(m.health().Findings, finding.AuthLost.Matches)
 }
 
 func (h *Health) isNearQuota() bool {

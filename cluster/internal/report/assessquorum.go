@@ -76,7 +76,8 @@ func (r *Report) assessQuorum() {
 		r.add(finding.WritesUnknown.New(text))
 	default:
 		lost = r.votersWhere(func(m *MemberReport) bool {
-			return m.isLost() || m.Health.hasFullDisk() // a quorum that needs a full disk raises the alarm NOSPACE
+			// A quorum that needs a full disk raises the alarm NOSPACE. A waiting member takes over no clients.
+			return m.isLost() || m.Health.hasFullDisk() || m.waitsForAuth()
 		})
 		r.Spare = max(tolerated-len(lost), 0)
 		r.assessNextLoss(voters, lost)

@@ -59,7 +59,7 @@ type Health struct {
 	// Settings has the values of flags that should be the same on all members. None is a secret.
 	Settings map[string]string `json:"settings,omitempty"`
 	// Findings has what only the member itself can put into words. finding.ThisMember stands for its name. A finished
-	// report has them in Report.Findings instead.
+	// report has them in Report.Findings instead, and keeps only auth-lost here, too.
 	Findings finding.List `json:"findings,omitempty"`
 }
 

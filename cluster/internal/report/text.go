@@ -24,6 +24,7 @@ const (
 	StateSlowDisk  = "slow disk"
 	StateStuck     = "not catching up"
 	stateReceiving = "catching up"
+	stateWaiting   = "waiting"
 )
 
 // State returns the worst that is known of the member.
@@ -37,6 +38,8 @@ func (m *MemberReport) State() string {
 		return StateDiskError
 	case m.StalledMs > 0:
 		return StateStalled
+	case m.waitsForAuth():
+		return stateWaiting
 	case m.Damage != nil && len(m.Damage.Files) > 0:
 		return StateDamaged
 	case m.SyncMicro >= raftfsm.SlowSync.Microseconds():
