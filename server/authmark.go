@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"os"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -10,8 +11,12 @@ import (
 	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
+	"limpet/server/clientport"
 	"limpet/server/datadir"
 )
+
+// holdInterval is how often a member that holds its clients back checks whether it still must.
+const holdInterval = 50 * time.Millisecond
 
 // authGuard keeps the member's authmark.Mark, and holds clients back if new data has lost authentication.
 type authGuard struct{ *replica }
@@ -32,18 +37,47 @@ func (b *builtServices) waitsForAuth() bool {
 	return s != nil && s.auth.holdsClients()
 }
 
-// awaitAuth ends when a client of another member has turned authentication on, or an operator has deleted the mark. The
-// member votes meanwhile.
-func (s *Server) awaitAuth(ctx context.Context) error {
+// serveUnlessAuthIsLost ends the start. A member that holds its clients back opens its ports later: when authentication
+// is on again, or an operator has deleted the mark. It votes meanwhile.
+func (s *Server) serveUnlessAuthIsLost(context.Context) error {
 	g := s.built.Load().auth
-	if g.holdsClients() {
-		f := settings.AuthLostFinding(&s.cfg.Config, "this member")
-		s.log.Warn(f.Text, "finding", f.ID, "remedy", f.Remedy+" "+f.Command)
+	if g.hasLostAuth() {
+		s.serveOwner()
+	}
+	if !g.holdsClients() {
+		s.serve()
+		return nil
 	}
 
-	err := s.life.awaitStage(ctx, func() bool { return !g.holdsClients() })
-	wait.Signal(g.rulesChanged) // the mark may be gone
-	return err
+	f := settings.AuthLostFinding(&s.cfg.Config, g.node.Rules(), "this member")
+	s.log.Warn(f.Text, "finding", f.ID, "remedy", f.Remedy+" "+f.Command)
+	// Owner: lifecycle; ends when the ports are open, or the stop begins.
+	s.life.wg.Go(func() {
+		for g.holdsClients() {
+			if !wait.Sleep(s.life.stopping, holdInterval) {
+				return
+			}
+		}
+		wait.Signal(g.rulesChanged) // the mark may be gone
+		s.serve()
+	})
+	return nil
+}
+
+// serveOwner serves the client port's API at settings.OwnerURL, until the member stops.
+func (s *Server) serveOwner() {
+	listeners, err := s.cfg.ListenAll("data-dir", []string{settings.OwnerURL(s.cfg.DataDir)})
+	if err != nil {
+		s.log.Warn("the socket for the owner is not open: to turn authentication on, start the member with only a "+
+			"unix:// URL in --listen-client-urls", "error", err)
+		return
+	}
+	port := clientport.Open(listeners, s.ports.config())
+	s.life.callAt(stepClosePorts, port.Close)
+
+	all := s.built.Load()
+	all.serveGRPCAt(port)
+	s.serveHTTP(port.HTTP, guardClientHTTP(s.cfg, newRouter(all.state.local, &s.built, false), &s.built))
 }
 
 // keepMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -47,29 +48,33 @@ func restoredWithoutAuth(t *testing.T) (_ Config, snapshot string) {
 	return cfg, snapshot
 }
 
-// startWithLostAuth starts a member, and checks that it serves no clients. finish returns the member once it serves.
+// startWithLostAuth starts a member, and checks that it serves only its owner. finish returns the member once it serves
+// all clients.
 func startWithLostAuth(t *testing.T, cfg Config) (finish func() *member) {
 	t.Helper()
-	var server *Server
-	ended := make(chan error, 1)
-	// Owner: the test; ends when the member serves, or with the test.
-	go func() {
-		var err error
-		server, err = Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
-		ended <- err
-	}()
+	server, err := Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
+	mustDo(t, err)
 
-	testtime.Until(t, "the finding auth-lost", func() bool {
-		r, err := adminOf(t, cfg.DataDir).Report(t.Context())
-		isWaiting := err == nil && r.Waiting == finding.WaitsForAuth
-		return isWaiting && slices.ContainsFunc(r.Findings, finding.AuthLost.Matches)
-	})
+	r, err := adminOf(t, cfg.DataDir).Report(t.Context())
+	mustDo(t, err)
+	if r.Waiting != finding.WaitsForAuth || !slices.ContainsFunc(r.Findings, finding.AuthLost.Matches) {
+		t.Errorf("got %+v, want the finding auth-lost", r)
+	}
 	wantNoAnswers(t, cfg.ListenClientURLs[0])
 
 	return func() *member {
-		mustDo(t, <-ended)
+		<-server.life.serving
 		return connect(t, server)
 	}
+}
+
+// dialOwnerSocket connects to a member that has lost authentication.
+func dialOwnerSocket(t *testing.T, cfg Config) *grpc.ClientConn {
+	t.Helper()
+	conn, err := dialGRPC(t, "unix", filepath.Join(cfg.DataDir, authmark.SocketName), insecure.NewCredentials())
+	mustDo(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
 func wantNoAnswers(t *testing.T, url string) {
@@ -123,6 +128,27 @@ func TestRestoreOpensNoPort(t *testing.T) {
 	}
 }
 
+func TestOwnerTurnsAuthOn(t *testing.T) { simulate(t, testOwnerTurnsAuthOn) }
+
+func testOwnerTurnsAuthOn(t *testing.T) {
+	cfg, _ := restoredWithoutAuth(t)
+	finish := startWithLostAuth(t, cfg)
+	owner := dialOwnerSocket(t, cfg)
+	read := &pb.RangeRequest{Key: []byte("key")}
+	mustDo(t, errorOf(pb.NewKVClient(owner).Range(t.Context(), read)))
+
+	users := pb.NewAuthClient(owner)
+	mustDo(t, errorOf(users.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: "pw"})))
+	mustDo(t, errorOf(users.UserGrantRole(t.Context(), &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})))
+	wantNoAnswers(t, cfg.ListenClientURLs[0])
+
+	mustDo(t, errorOf(users.AuthEnable(t.Context(), &pb.AuthEnableRequest{})))
+	finish().wantLoginNeeded()
+	if _, err := pb.NewKVClient(owner).Range(t.Context(), read); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("a read at the socket without a user: got %v, want that the user name is empty", err)
+	}
+}
+
 func TestRejoinOpensNoPort(t *testing.T) { simulate(t, testRejoinOpensNoPort) }
 
 func testRejoinOpensNoPort(t *testing.T) {
@@ -144,6 +170,11 @@ func testRejoinOpensNoPort(t *testing.T) {
 	found := successor.local.Report(t.Context()).Findings
 	if i := slices.IndexFunc(found, finding.AuthLost.Matches); i < 0 || found[i].Level != finding.Warning {
 		t.Errorf("the member that serves has %+v, want a warning about the other one", found)
+	}
+	for _, m := range successor.local.Report(t.Context()).Members {
+		if isWaiting := m.State() == "waiting"; isWaiting != (m.Name == second.Name) {
+			t.Errorf("%s has the state %s", m.Name, m.State())
+		}
 	}
 
 	enableAuth(t, successor)

@@ -64,10 +64,7 @@ func (p *clientPorts) open(flag string, urls, protocols []string) (*clientport.P
 	if err != nil {
 		return nil, err
 	}
-	cfg := clientport.Config{
-		Received: &p.metrics.Traffic.Received, Sent: &p.metrics.Traffic.Sent,
-		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout, Memory: p.budget,
-	}
+	cfg := p.config()
 	if p.cfg.ClientCerts != nil {
 		cfg.TLS = p.cfg.ClientCerts.ServerWith(protocols...)
 	}
@@ -75,6 +72,14 @@ func (p *clientPorts) open(flag string, urls, protocols []string) (*clientport.P
 	p.life.callAt(stepClosePorts, port.Close)
 	p.all = append(p.all, port)
 	return port, nil
+}
+
+// config returns the configuration of a port without TLS.
+func (p *clientPorts) config() clientport.Config {
+	return clientport.Config{
+		Received: &p.metrics.Traffic.Received, Sent: &p.metrics.Traffic.Sent,
+		OnRejected: p.onRejected, AckTimeout: p.cfg.KeepaliveTimeout, Memory: p.budget,
+	}
 }
 
 // onRejected counts and logs a client whose TLS handshake failed.

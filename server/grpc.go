@@ -121,20 +121,24 @@ func chainStream(outer, inner grpc.StreamServerInterceptor) grpc.StreamServerInt
 	}
 }
 
-// serveGRPC starts to serve gRPC. It returns false if that has started before. Only Start's goroutine calls it.
+// serveGRPC starts to serve gRPC. It returns false if that has started before. It must not be called concurrently.
 func (s *services) serveGRPC() bool {
 	if wait.IsClosed(s.env.life.servingLocal) {
 		return false
 	}
+	s.serveGRPCAt(s.grpcPort)
+	close(s.env.life.servingLocal)
+	return true
+}
+
+func (s *services) serveGRPCAt(port *clientport.Port) {
 	// Owner: lifecycle; ends with stopGRPC.
 	s.env.life.wg.Go(func() {
-		err := s.grpc.Serve(s.grpcPort.GRPC)
+		err := s.grpc.Serve(port.GRPC)
 		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 			s.env.life.fail(fmt.Errorf("serve gRPC: %w", err))
 		}
 	})
-	close(s.env.life.servingLocal)
-	return true
 }
 
 // stopGRPC waits for running requests, and ends those that take longer than stopTimeout.

@@ -58,7 +58,8 @@ func (h *healthReader) health() *cluster.Health {
 	}
 	if h.built.waitsForAuth() {
 		out.OpenURLs = nil
-		out.Findings = append(out.Findings, settings.AuthLostFinding(&h.cfg.Config, finding.ThisMember))
+		rules := h.replica.Load().node.Rules()
+		out.Findings = append(out.Findings, settings.AuthLostFinding(&h.cfg.Config, rules, finding.ThisMember))
 	}
 	if len(out.OpenURLs) > 0 {
 		out.Findings = append(out.Findings, openFinding(h.cfg, out.OpenURLs))

@@ -62,8 +62,8 @@ type dirPreparer struct {
 	log *finding.Log
 }
 
-// Start starts a member, and returns when it serves clients. Config.Validate must have accepted cfg. On error,
-// everything is closed again.
+// Start starts a member, and returns when it serves clients, or only its owner if its data has lost authentication.
+// Config.Validate must have accepted cfg. On error, everything is closed again.
 func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 	recentLog := new(bugreport.RecentLog)
 	log = events.LimitRepeats(recentLog.Tee(log))
@@ -90,9 +90,8 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"counting the members", s.awaitOthersAfterImport}, // before awaitReady, which may begin to serve
 		{"waiting: for a leader, and to catch up with it", s.awaitReady},
 		{"taking over from the member that it replaces", s.awaitPlace},
-		{"checking that authentication is still on", s.awaitAuth},
 		{"comparing the data with the backup", s.compareWithBackup},
-		{"beginning to serve", s.serve},
+		{"beginning to serve", s.serveUnlessAuthIsLost},
 	} {
 		setStage(cfg.Doing, stage.name, s.peering)
 		if err := stage.run(ctx); err != nil {
@@ -292,7 +291,7 @@ func (s *Server) awaitPlace(ctx context.Context) error {
 }
 
 // serve starts to serve all requests.
-func (s *Server) serve(context.Context) error {
+func (s *Server) serve() {
 	all := s.built.Load()
 	all.serveGRPC()
 	close(s.life.serving)
@@ -304,7 +303,6 @@ func (s *Server) serve(context.Context) error {
 	s.log.Info("ready to serve client requests",
 		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.replica.clusterID()),
 		"name", all.state.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.state.store.Rev())
-	return nil
 }
 
 // Stop stops the member: it hands over the leadership, ends streams, waits a moment for running requests, writes what

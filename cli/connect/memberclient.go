@@ -26,6 +26,7 @@ import (
 	"limpet/certs"
 	"limpet/cli/cmdline"
 	"limpet/cluster"
+	"limpet/internal/member/settings"
 	"limpet/server"
 	"limpet/textfile"
 )
@@ -85,7 +86,7 @@ func NewClient(c *cli.Context) (*Client, error) {
 	}
 	mc.Remedy = "start a member with limpet server, or name another address with --endpoints"
 	given := c.IsSet("endpoints")
-	if dir != "" && !given && mc.usePlainMember(c.Context, dir) {
+	if dir != "" && !given && (mc.useOwnerSocket(dir) || mc.usePlainMember(c.Context, dir)) {
 		return mc, nil
 	}
 	if dir != "" {
@@ -113,6 +114,8 @@ func NewClient(c *cli.Context) (*Client, error) {
 		return nil, err
 	case m == nil || m.Endpoint == "" || dir != "" && filepath.Clean(dir) != filepath.Clean(m.Config.DataDir):
 		return mc, nil
+	case mc.useOwnerSocket(m.Config.DataDir):
+		return mc, nil
 	}
 	mc.Endpoints, mc.httpEndpoint = []string{m.Endpoint}, m.httpEndpoint
 	mc.Remedy = m.Remedy()
@@ -125,6 +128,16 @@ func NewClient(c *cli.Context) (*Client, error) {
 		return mc, err
 	}
 	return mc, nil
+}
+
+// useOwnerSocket leads to the member that runs with dir, if it serves only its owner.
+func (mc *Client) useOwnerSocket(dir string) bool {
+	if !settings.ServesOnlyOwner(dir) {
+		return false
+	}
+	mc.Endpoints = []string{settings.OwnerURL(dir)}
+	mc.TLS = nil
+	return true
 }
 
 // usePlainMember leads to the member that runs with dir, if it serves clients without TLS. Its token, which the

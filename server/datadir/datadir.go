@@ -59,6 +59,7 @@ var (
 	// filesOfMember has patterns for the other files.
 	filesOfMember = []string{
 		DatabaseFile, DatabaseFile + "-*", DatabaseFile + ".*", raftFolder, autoTLSFile, PeersFile, AdminSocket,
+		authmark.SocketName,
 		restoredFile, damagedFolder, salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile,
 		ReplayFolder,
 	}

@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"limpet/internal/fileutil"
+	"limpet/internal/member/authmark"
 	"limpet/internal/point"
 	"limpet/safefile"
 )
@@ -109,7 +110,7 @@ func walkFiles(path string, visit func(name string, isDir bool, f *os.File) erro
 			return err
 		case isOther && e.IsDir():
 			return fs.SkipDir
-		case isOther || name == AdminSocket:
+		case isOther || name == AdminSocket || name == authmark.SocketName:
 			return nil
 		case e.IsDir() && deviceOf(filepath.Join(path, name)) != deviceOf(path):
 			return fmt.Errorf("another disk is mounted at %s/%s: unmount it first", path, name)

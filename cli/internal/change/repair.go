@@ -10,7 +10,6 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/member/authmark"
-	"limpet/internal/member/settings"
 	"limpet/internal/shell"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -50,30 +49,19 @@ func (n *Node) MembersWithLeader(ctx context.Context) int {
 	return len(r.Members)
 }
 
-// StartRepaired calls StartUnlessOpened, and restarts k3s around that. A signal does not interrupt it.
+// StartRepaired calls StartOnNewData, and restarts k3s around that. A signal does not interrupt it.
 func (n *Node) StartRepaired(ctx context.Context, w io.Writer) error {
 	ctx = context.WithoutCancel(ctx)
-	return n.WithoutK3s(ctx, w, func() error { return n.StartUnlessOpened(ctx, w) })
+	return n.WithoutK3s(ctx, w, func() error { return n.StartOnNewData(ctx, w) })
 }
 
-// StartUnlessOpened starts the member on its new data, unless that has lost authentication. That is not an error, since
-// the data was replaced as asked. If something else starts such a member, it serves no clients: see package authmark.
-func (n *Node) StartUnlessOpened(ctx context.Context, w io.Writer) error {
-	if n.WouldWaitForAuth(ctx) {
-		n.explainLostAuth(w, settings.AuthLostFinding(&n.Config, "this member"))
-		_, _ = fmt.Fprintln(w, "limpet stays stopped")
-		return nil
-	}
-
+// StartOnNewData starts the member. If its data has lost authentication, the member serves only its owner. That is not
+// an error, since the data was replaced as asked.
+func (n *Node) StartOnNewData(ctx context.Context, w io.Writer) error {
 	_, _ = fmt.Fprintln(w, "starting limpet")
-	return n.Service.Restart(ctx)
-}
-
-// WouldWaitForAuth reports whether the stopped member would serve no clients, since its data has lost authentication.
-func (n *Node) WouldWaitForAuth(ctx context.Context) bool {
-	id, _ := datadir.ReadIdentity(n.Config.DataDir) // without one, the member has no data
-	isNewData := id.InCluster() && authmark.Read(n.Config.DataDir).WasOnOutside(id.ClusterID)
-	return isNewData && settings.HasClientPort(&n.Config) && !n.HasAuth(ctx)
+	err := n.Service.Restart(ctx)
+	n.WarnOfLostAuth(ctx, w)
+	return err
 }
 
 // HasAuth reports whether authentication is on in the readable data of the stopped member. After a power cut, the
@@ -93,12 +81,11 @@ func (n *Node) HasAuth(ctx context.Context) bool {
 func (n *Node) WarnOfLostAuth(ctx context.Context, w io.Writer) {
 	r := report(ctx, n.Config.DataDir)
 	i := slices.IndexFunc(r.Findings, finding.AuthLost.Matches) // its own is critical, and so comes first
-	if i >= 0 && r.Waiting == finding.WaitsForAuth {
-		n.explainLostAuth(w, r.Findings[i])
+	if i < 0 || r.Waiting != finding.WaitsForAuth {
+		return
 	}
-}
 
-func (n *Node) explainLostAuth(w io.Writer, f finding.Finding) {
 	n.hasLostAuth = true
+	f := r.Findings[i]
 	_, _ = fmt.Fprintf(w, "%s\n%s\n    %s\n", f.Text, f.Remedy, shell.WithSudo(f.Command))
 }

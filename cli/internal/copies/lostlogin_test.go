@@ -30,7 +30,7 @@ func newCardWithLogin(t *testing.T) *card {
 // dropMark makes the member one that only an earlier release has run.
 func (c *card) dropMark() { c.must(os.Remove(filepath.Join(c.dataDir(), authmark.FileName))) }
 
-func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
+func TestRestoreWithoutTheUsersKeepsTheMark(t *testing.T) {
 	for name, prepare := range map[string]func(*card){
 		"whole database":      func(*card) {},
 		"unreadable database": (*card).ruin,
@@ -43,16 +43,21 @@ func TestRestoreWithoutTheUsersStartsNothing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := newCardWithLogin(t)
 			prepare(c)
-			out := c.mustRun("restore --yes latest")
-			c.wantServiceLog("stop k3s", "stop kitchen")
-			wantTexts(t, out, "auth enable", "systemctl start kitchen", "systemctl start k3s")
-
-			wantTexts(t, c.mustRun("restore --yes latest"), "limpet stays stopped")
-			c.wantServiceLog()
+			for range 2 {
+				c.mustRun("restore --yes latest")
+				c.wantServiceLog("stop k3s", "stop kitchen", "start kitchen", "start k3s")
+				id, err := datadir.ReadIdentity(c.dataDir())
+				c.must(err)
+				if mark := authmark.Read(c.dataDir()); !mark.WasOnOutside(id.ClusterID) {
+					t.Fatalf("got the mark %+v in cluster %s, want one that holds clients back", mark, id.ClusterID)
+				}
+			}
 
 			c.dropMark()
 			c.mustRun("restore --yes latest")
-			c.wantServiceLog("start kitchen")
+			if mark := authmark.Read(c.dataDir()); mark.State == authmark.On {
+				t.Errorf("got the mark %+v after the owner has deleted it", mark)
+			}
 		})
 	}
 }

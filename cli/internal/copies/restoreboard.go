@@ -132,5 +132,5 @@ func (b *board) switchData(ctx context.Context, w io.Writer) error {
 		_, _ = fmt.Fprintf(w, "the old data is in %s; delete it once everything works\n", folder)
 		err = k3s.Installed().WriteKeys(b.k3sKeys)
 	}
-	return errors.Join(err, b.StartUnlessOpened(ctx, w))
+	return errors.Join(err, b.StartOnNewData(ctx, w))
 }

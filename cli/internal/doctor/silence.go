@@ -15,12 +15,10 @@ import (
 	"strings"
 	"syscall"
 
-	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/internal/damage"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
-	"limpet/internal/member/settings"
 	"limpet/internal/shell"
 	"limpet/server/datadir"
 )
@@ -44,10 +42,6 @@ func (e *examination) explainSilence(holder process) {
 	}
 	if slices.ContainsFunc(e.findings, finding.MemberRemoved.Matches) || datadir.CheckNoSalvage(e.dir) != nil {
 		return // to start it would not help
-	}
-	if node := change.FindNodeIn(e.dir); node != nil && node.WouldWaitForAuth(e.c.Context) {
-		e.findings = append(e.findings, settings.AuthLostFinding(&node.Config, "this member"))
-		return // a start would only wait
 	}
 	if e.config != nil && !isStarting {
 		e.checkPorts()

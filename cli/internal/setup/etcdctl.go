@@ -17,6 +17,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/internal/member/settings"
 	"limpet/internal/platform"
 )
 
@@ -222,6 +223,9 @@ func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
 	if m == nil || m.Endpoint == "" {
 		mc.Endpoints = []string{"127.0.0.1:2379"}
 		return nil, nil
+	}
+	if settings.ServesOnlyOwner(m.Config.DataDir) {
+		m.Endpoint = settings.OwnerURL(m.Config.DataDir)
 	}
 	mc.Endpoints, mc.Remedy = []string{m.Endpoint}, m.Remedy()
 	flags := []string{"--endpoints=" + m.Endpoint}

@@ -4,8 +4,8 @@
 // keeps a copy in a small file, which these jobs leave in place.
 //
 // Invariant: a member serves no client port while its mark says On for another cluster, and its own data says off.
-// Only a root user can turn authentication off within one cluster, so the mark then follows the data. An operator who
-// deletes the file accepts the open member.
+// Only a root user can turn authentication off within one cluster, so the mark then follows the data. A member that
+// waits serves only its owner, at a socket. An operator who deletes the file accepts the open member.
 package authmark
 
 import (
@@ -23,6 +23,9 @@ import (
 // FileName is the mark's file in the data directory. Releases up to v0.8.0 do not update it. By its prefix, they erase
 // it with the member, and move it aside in a restore.
 const FileName = "limpet.db.auth"
+
+// SocketName is the socket in the data directory at which a member that has lost authentication serves its owner.
+const SocketName = "owner.sock"
 
 // State is the position of the switch.
 type State string

@@ -1,13 +1,16 @@
 package settings
 
 import (
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"limpet/auth"
 	"limpet/internal/finding"
 	"limpet/internal/member/authmark"
 	"limpet/internal/shell"
+	"limpet/server/datadir"
 )
 
 // HasClientPort reports whether clients can connect in another way than by socket files, which are only for their
@@ -17,31 +20,40 @@ func HasClientPort(c *Config) bool {
 	return slices.ContainsFunc(urls, func(url string) bool { return !strings.HasPrefix(url, "unix") })
 }
 
+// OwnerURL returns the URL at which a member that has lost authentication serves the owner of its data directory.
+func OwnerURL(dataDir string) string { return "unix://" + absolute(dataDir, authmark.SocketName) }
+
+// ServesOnlyOwner reports whether commands must use OwnerURL. The socket stays until the member stops, so that no
+// command loses it halfway. The mark says when the ports are open again.
+func ServesOnlyOwner(dataDir string) bool {
+	if _, err := os.Lstat(filepath.Join(dataDir, authmark.SocketName)); err != nil {
+		return false
+	}
+	id, err := datadir.ReadIdentity(dataDir)
+	return err == nil && authmark.Read(dataDir).WasOnOutside(id.ClusterID)
+}
+
+func absolute(dir, name string) string {
+	path, _ := filepath.Abs(filepath.Join(dir, name)) // it fails only without a working directory
+	return path
+}
+
 // AuthLostFinding says why a member serves no clients, how to turn authentication on, and how to serve without it.
 // name is the member's name in the text.
-func AuthLostFinding(c *Config, name string) finding.Finding {
+func AuthLostFinding(c *Config, rules *auth.Rules, name string) finding.Finding {
 	f := finding.AuthLost.New("Authentication is off in the new data, but may have been on before. So " + name +
-		" serves no clients: each of them could read and change all keys.")
-	file, _ := filepath.Abs(filepath.Join(c.DataDir, authmark.FileName)) // it fails only without a working directory
-	if c.Service.Name == "" {
-		f.Remedy = "To serve without authentication, delete " + file + ". To turn it on, see:"
-		return f
-	}
+		" serves only its owner, at a socket: any other client could read and change all keys.")
+	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(absolute(c.DataDir, authmark.FileName)) +
+		"` on that member's node. To turn it on, run this there, and then add the other users:"
 
-	closing := SetCommand(c.Service) + " --restart"
-	opening := closing
-	for _, flag := range FlagsOf(c) {
-		if flag.Is(ListenURLs) && flag.Text() != "" {
-			closing += " " + shell.Line("--"+flag.Name, "unix:///run/"+c.Service.Name+"/"+flag.Name)
-			opening += " " + shell.Line("--"+flag.Name, flag.Text())
-		}
+	etcdctl := "limpet etcdctl "
+	if c.Service.Name != "limpet" { // limpet finds only the usual installation by itself
+		etcdctl += shell.Line("--endpoints", OwnerURL(c.DataDir)) + " "
 	}
-
-	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(file) + " && sudo " +
-		c.Service.command("start") + "` on that member's node. " +
-		"To turn it on behind a closed port, run this there, and then add the other users:"
-	// The user root may exist already. Each step is safe if another one has failed.
-	const setPassword = "limpet etcdctl user add root || limpet etcdctl user passwd root"
-	f.Command = closing + "; " + setPassword + "; limpet etcdctl auth enable; " + opening
+	setPassword := "user add root"
+	if rules.User(auth.Root) != nil {
+		setPassword = "user passwd root"
+	}
+	f.Command = etcdctl + setPassword + " && " + etcdctl + "auth enable"
 	return f
 }
