@@ -98,7 +98,7 @@ func TestSalvageOpensNoPort(t *testing.T) {
 	salvage := m.ruinMember()
 	m.Must("rm /var/lib/limpet/limpet.db.auth")
 	screen := m.typeLine(salvage)
-	checkSays(t, client.Must(anonymousWrite(m)), "Failed to connect")
+	m.checkHoldsClients(client)
 	m.turnAuthOn(printedLine(t, screen, "user add"))
 	checkSays(t, client.Must(anonymousWrite(m)), needsUser)
 }
@@ -111,11 +111,14 @@ func TestRestoreOpensNoPort(t *testing.T) {
 	first.Must("limpet snapshot save /root/early.db && " + enableAuth)
 
 	first.typeLine("sudo limpet restore /root/early.db --force")
-	checkSays(t, second.Must(anonymousWrite(first)), "Failed to connect")
-	first.waitFinding("auth-lost")
-	rebootWithoutWaiting(first)
-	first.waitOutput("systemctl status limpet || true", "for authentication")
 	first.checkHoldsClients(second)
+	reboot(first)
+	first.Must("systemctl restart limpet")
+	first.checkHoldsClients(second)
+	first.Must("limpet put owner writes")
+	checkSays(t, first.Must("limpet status || true"), "waiting")
+	checkSays(t, first.Must("runuser -u nobody -- limpet get owner --timeout 1s --endpoints "+
+		"unix:///var/lib/limpet/owner.sock 2>&1 || true"), "permission denied")
 	checkSays(t, first.typeRefused("sudo limpet member add-node"), "lost authentication")
 	checkSays(t, first.typeLine("sh install.sh"), "auth enable")
 	checkSays(t, second.typeLine("sudo limpet member rejoin"), "auth enable", "has joined")
@@ -133,12 +136,40 @@ func TestRestoredRootGetsTheTypedPassword(t *testing.T) {
 	m.Must("limpet etcdctl user add root:forgotten && limpet snapshot save /root/early.db")
 	m.Must("limpet etcdctl auth enable")
 
-	command := printedLine(t, m.typeLine("sudo limpet restore /root/early.db"), "user add")
-	const askedAgain = "already exists\r\nPassword of root: "
-	m.answerOnTerminal(command, "Password", "new\n", "again", "new\n",
-		askedAgain, "new\n", askedAgain+"\r\nType", "new\n").MustSucceed()
+	m.turnAuthOn(printedLine(t, m.typeLine("sudo limpet restore /root/early.db"), "user passwd"))
 	checkSays(t, m.Must(anonymousWrite(m)), needsUser)
 	m.Must("limpet etcdctl --user root:new put key value")
+}
+
+// TestTwoOfThreeWait lets the owner of one member accept that it is open, while the other two wait.
+func TestTwoOfThreeWait(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 3)
+	first, others := all[0], all[1:]
+	line := printedLine(t, first.typeLine(installOpen), joinText)
+	for _, m := range others {
+		m.typeLine(line)
+	}
+	first.Must("limpet snapshot save /root/early.db && " + enableAuth)
+	first.typeLine("sudo limpet restore /root/early.db --force")
+	for _, m := range others {
+		m.typeLine("sudo limpet member rejoin")
+	}
+
+	first.Must("rm /var/lib/limpet/limpet.db.auth")
+	first.waitOutput(anonymousWrite(first), `"revision"`)
+	first.waitOutput(`limpet status | grep -c 'voter  *waiting\|leader  *waiting'`, "2")
+	first.waitDiagnosis("no spare member", func(d diagnosis) bool {
+		return d.has("next-loss") && !d.has("survives-loss")
+	})
+	checkSays(t, first.typeRefused("sudo limpet member can-stop"), others[0].Name(), others[1].Name())
+	others[0].Must("limpet member can-stop")
+
+	others[0].Must(enableAuth)
+	for _, m := range all {
+		first.waitOutput(anonymousWrite(m), needsUser)
+	}
+	first.waitFinding("survives-loss")
 }
 
 func TestInstallerRestoresNoOpenMember(t *testing.T) {
@@ -174,6 +205,41 @@ func TestNodesShareABackup(t *testing.T) {
 	for _, m := range all {
 		checkSays(t, m.Must("id -u limpet"), "800")
 		m.waitFinding("backup-current")
+	}
+}
+
+// TestSavedLineGetsTheBackupsID runs a join line without --user-id, as v0.8.0 printed it before there was a backup.
+func TestSavedLineGetsTheBackupsID(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 2)
+	first, second := all[0], all[1]
+	line := printedLine(t, first.typeLine("sh install.sh --user-id 950"), joinText)
+	first.typeLine("sudo limpet backup enable " + backupFolder)
+
+	second.typeLine(strings.Replace(line, " --user-id 950", "", 1))
+	checkSays(t, second.Must("id -u limpet"), "950")
+	second.Must(`test -z "$(find /etc/limpet /var/lib/limpet* -nouser)"`)
+	second.Must("runuser -u limpet -- test -w " + backupFolder)
+	second.waitDiagnosis("a backup that each node can write", func(d diagnosis) bool {
+		return d.has("backup-current") && !d.has("backup-error")
+	})
+}
+
+// TestRestoreAtANewAddress checks that clients and the next node get an address in the old network.
+func TestRestoreAtANewAddress(t *testing.T) {
+	t.Parallel()
+	all := newPlainBoards(t, 3)
+	old, spare, next := all[0], all[1], all[2]
+	old.typeLine("sh install.sh --listen-client-urls http://" + old.Addr(2379))
+	enabled := old.typeLine("sudo limpet backup enable " + backupFolder)
+	key := "LIMPET_RECOVERY_KEY=" + recoveryKeyPattern.FindString(enabled)
+	old.Must("limpet put a 1")
+	old.waitOutput(key+" limpet get --place "+backupFolder+" a", "1")
+	old.Must("systemctl stop limpet")
+
+	next.typeLine(printedLine(t, spare.typeLine(key+" sh install.sh --restore-from "+backupFolder), joinText))
+	for _, m := range []*Machine{spare, next} {
+		old.waitOutput(anonymousWrite(m), `"revision"`)
 	}
 }
 
