@@ -19,7 +19,7 @@ func largeWrites(t testing.TB) (put, txn []byte) {
 	}
 	txn, err = proto.Marshal(&pb.TxnRequest{
 		Compare: createdAt(key, 0),
-		Success: []*pb.RequestOp{putOp(key, r.Value, r.Lease)},
+		Success: []*pb.RequestOp{putOp(&pb.PutRequest{Key: key, Value: r.Value, Lease: r.Lease})},
 		Failure: []*pb.RequestOp{rangeOp(&pb.RangeRequest{Key: key})},
 	})
 	if err != nil {

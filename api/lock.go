@@ -20,26 +20,16 @@ type lockServer struct {
 
 // Lock implements recipepb.LockServer. It returns when the caller has the lock.
 func (l *lockServer) Lock(ctx context.Context, r *recipepb.LockRequest) (*recipepb.LockResponse, error) {
-	p, err := l.queue.join(ctx, r.Name, r.Lease, nil)
+	p, err := l.queue.join(ctx, r.Name, &pb.PutRequest{Lease: r.Lease, IgnoreValue: true})
 	if err != nil {
 		return nil, clientError(err)
 	}
-	if p.first {
-		return &recipepb.LockResponse{Header: p.header, Key: p.key}, nil
-	}
-	if err := l.queue.waitForTurn(ctx, r.Name, p); err != nil {
+
+	header, err := l.queue.waitForTurn(ctx, r.Name, p)
+	if err != nil {
 		return nil, clientError(err)
 	}
-	// As in etcd, a waiter whose key was deleted gets the error when it would have got the lock.
-	own, err := l.queue.kv().Range(ctx, &pb.RangeRequest{Key: p.key})
-	switch {
-	case err != nil:
-		l.queue.leave(ctx, p)
-		return nil, clientError(err)
-	case len(own.Kvs) == 0:
-		return nil, errSessionExpired
-	}
-	return &recipepb.LockResponse{Header: own.Header, Key: p.key}, nil
+	return &recipepb.LockResponse{Header: header, Key: p.key}, nil
 }
 
 // Unlock implements recipepb.LockServer.

@@ -84,7 +84,6 @@ func TestGateway(t *testing.T) {
 		`/v3/lease/keepalive nonsense`,
 		`/v3/lease/keepalive `,
 		`/v3/lock/lock {"name":"bG9jaw==","lease":"21"}`,
-		`/v3/lock/lock {"name":"bG9jaw==","lease":"21"}`,
 		`/v3/lock/lock {"name":"bG9jaw==","lease":"77"}`,
 		`/v3/lock/lock {"name":1}`,
 		`/v3/lock/unlock {"key":"bG9jay8xNQ=="}`,

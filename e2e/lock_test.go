@@ -185,6 +185,13 @@ func (s *lockScenario) recordAnswer(who string, c *call) {
 	}
 }
 
+// recordRepeated is recordAnswer without the header's revision, for a call whose lease has a key already. limpet writes
+// that key again, and answers with the revision of that write.
+func (s *lockScenario) recordRepeated(who string, c *call) {
+	answer, _, _ := strings.Cut(<-c.answer, " at ") // the call has a deadline
+	s.record("%s: %s", who, answer)
+}
+
 func (s *lockScenario) recordWaiting(who string, c *call) {
 	s.record("%s waits: %v", who, len(c.answer) == 0)
 }
@@ -212,7 +219,8 @@ func locksInTurn(s *lockScenario) {
 	s.grant(0x11, 0x12, 0x13)
 	first := s.lock(1, "work", 0x11)
 	s.recordAnswer("first", first)
-	s.recordAnswer("first again, elsewhere", s.lock(2, "work", 0x11))
+	s.recordRepeated("first again, elsewhere", s.lock(2, "work", 0x11))
+	s.setBaseRevision() // only in limpet, that call has taken a revision
 	second := s.lock(2, "work", 0x12)
 	s.waitQueued("work", 2)
 	s.recordWaiting("second", second)
@@ -322,7 +330,7 @@ func elections(s *lockScenario) {
 	s.record("proclaimed: %s %v", s.relativeRevision(proclaimed.GetHeader()), err)
 	observe()
 	again := s.campaign(3, "head", "still one", 0x41)
-	s.recordAnswer("first again", again)
+	s.recordRepeated("first again", again)
 	observe()
 	s.recordWaiting("second", second)
 	resigned, err := ask.Resign(s.context(), &v3electionpb.ResignRequest{Leader: first})
