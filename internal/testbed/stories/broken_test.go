@@ -91,6 +91,10 @@ var brokenBuilds = []brokenbuild.Build{
 		Old: "b.mayResend = to.isGuarded", New: "b.mayResend = false",
 	},
 	{
+		Name: "a call that ends deletes the key of a later one", File: "api/waitqueue.go",
+		Old: "deleteIf(p.key, p.unchanged())", New: "deleteIf(p.key, createdAt(p.key, p.rev))",
+	},
+	{
 		Name: "no barrier after lost entries", File: "raftfsm/lostentries.go",
 		Old: "err := n.forward(n.ctx, leader, term, ",
 		New: "err := func(uint64, []byte) error { return nil }(term, ",

@@ -18,6 +18,7 @@
 // and the faults. Most stories begin with a sequence that random faults would hardly make, such as a power cut while
 // a disk stalls, or a leader in a minority. In every fourth story, the last fault damages a file. A story also fails if
 //
+//   - two clients hold one lock; they repeat a call at the next member if it fails or takes too long (locks_test.go);
 //   - a write is made although its member had no leader until its call ended;
 //   - no write succeeds for half a minute, although a quorum can talk;
 //   - a call fails at a member whose stalled disk is the only fault.

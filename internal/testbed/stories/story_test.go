@@ -121,6 +121,7 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 		s.loseEntries()
 	}
 	s.startAllClients()
+	lock := s.startLockClients(seed)
 	abandoned := s.grantLease(s.boards[0])
 	switch {
 	case s.grows:
@@ -143,9 +144,11 @@ func tell(t *testing.T, network *sim.Network, seed uint64) {
 		s.damage()
 	}
 	s.endAllFaults()
+	turns := lock.turns.Load()
 	if abandoned != nil {
 		s.awaitExpiry(abandoned)
 	}
+	s.awaitTurn(lock, turns)
 	s.judge()
 }
 
