@@ -109,7 +109,7 @@ func (a *autopilot) execute(ctx context.Context, n *raftfsm.Node, step plan.Step
 	case plan.RemoveMember:
 		cmd = &txn.MemberRemove{ID: step.ID}
 	}
-	_, err := n.Propose(ctx, cmd)
+	_, err := n.ProposeAsLeader(ctx, cmd)
 	return err
 }
 

@@ -146,7 +146,7 @@ func (j *joinServer) addMember(ctx context.Context, n *raftfsm.Node, req *joinRe
 	if newMember == nil || err != nil {
 		return reply, err
 	}
-	if _, err := n.Propose(ctx, &txn.MemberAdd{Member: newMember}); err != nil {
+	if _, err := n.ProposeAsLeader(ctx, &txn.MemberAdd{Member: newMember}); err != nil {
 		return nil, err
 	}
 	j.promisedNames[newMember.ID] = reply.Name
@@ -170,7 +170,7 @@ func (j *joinServer) removeUnfinishedReplacements(ctx context.Context, n *raftfs
 		if m.ID == req.ID || !isUnfinished || !samePlace || !j.peers.unreachable(ctx, m.ID) {
 			continue
 		}
-		if _, err := n.Propose(ctx, &txn.MemberRemove{ID: m.ID}); err != nil {
+		if _, err := n.ProposeAsLeader(ctx, &txn.MemberRemove{ID: m.ID}); err != nil {
 			return nil, err
 		}
 		j.self.log.Info("a replacement member left before it had taken over; the next new member takes its place",

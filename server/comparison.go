@@ -95,7 +95,7 @@ func (c *comparison) Rebuild(ctx context.Context, member, from uint64) error {
 func (c *comparison) Alarm(ctx context.Context, members []uint64) error {
 	for _, id := range members {
 		alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: id, Alarm: pb.AlarmType_CORRUPT}
-		if _, err := c.node.Propose(ctx, alarm); err != nil {
+		if _, err := c.node.ProposeAsLeader(ctx, alarm); err != nil {
 			return fmt.Errorf("raise the alarm CORRUPT: %w", err)
 		}
 	}
