@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"net/url"
 	"os"
 	"path"
@@ -149,14 +150,16 @@ func (i *CertIssuer) TakeNew() (made []byte) {
 func (i *CertIssuer) Certificate(local net.Addr) (*tls.Certificate, error) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	tcp, _ := local.(*net.TCPAddr) // nil for a socket file
+	at, _ := netip.ParseAddrPort(fmt.Sprint(local)) // fails for nil and for a socket file
+	ip := net.IP(at.Addr().AsSlice())
 	tokens := i.Ring.Fingerprints()
-	if i.cert != nil && slices.Equal(i.tokens, tokens) && (tcp == nil || slices.ContainsFunc(i.cert.Leaf.IPAddresses, tcp.IP.Equal)) {
+	isCurrent := i.cert != nil && slices.Equal(i.tokens, tokens)
+	if isCurrent && (ip == nil || slices.ContainsFunc(i.cert.Leaf.IPAddresses, ip.Equal)) {
 		return i.cert, nil
 	}
 	names := slices.Clone(i.Names)
-	if tcp != nil {
-		names = append(names, tcp.IP.String())
+	if ip != nil {
+		names = append(names, ip.String())
 	}
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {

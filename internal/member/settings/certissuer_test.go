@@ -31,3 +31,21 @@ func TestIssuerAdoptsOnlyACertificateThatFits(t *testing.T) {
 		t.Error("the certificate of another address or token was kept")
 	}
 }
+
+// A connection that can be paced has an address of another type.
+func TestIssuerReadsAnyTypeOfAddress(t *testing.T) {
+	token, _ := trust.ParseToken(trust.GenerateToken())
+	ring, err := trust.NewKeyring(token)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	local := struct{ net.Addr }{&net.TCPAddr{IP: net.ParseIP("2001:db8::7"), Port: 2379, Zone: "eth0"}}
+	cert, err := (&CertIssuer{Ring: ring}).Certificate(local)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cert.Leaf.VerifyHostname("2001:db8::7"); err != nil {
+		t.Error(err)
+	}
+}
