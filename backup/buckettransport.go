@@ -22,7 +22,10 @@ func dialBucket(ctx context.Context, network, address string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
-	return socket.Wrap(c), nil
+
+	c = socket.Wrap(c)
+	socket.Pace(context.WithoutCancel(ctx), c.LocalAddr())
+	return c, nil
 }
 
 // bucketTransport reports the bytes of requests and responses as the progress of their context.

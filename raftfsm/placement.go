@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/raftfsm/internal/pace"
 	"limpet/raftfsm/internal/succession"
@@ -88,8 +87,7 @@ func (e *elector) hasSlowHeartbeats() bool {
 func (e *elector) addQuorumTimes(f *succession.Facts) {
 	n := e.node
 	began := time.Now()
-	sentBefore := n.transport.EntryBytesSent()
-	fullBefore := socket.FullRounds.Load()
+	sentBefore := sentBytes(n)
 
 	var wg sync.WaitGroup
 	for i, v := range f.Voters {
@@ -102,9 +100,16 @@ func (e *elector) addQuorumTimes(f *succession.Facts) {
 	wg.Wait()
 
 	sendsImage := slices.ContainsFunc(n.Progress(), func(p Progress) bool { return p.Transfer.Bytes > 0 })
-	sendsEntries := pace.SendTime(int(n.transport.EntryBytesSent()-sentBefore)) > time.Since(began)
-	uploads := socket.FullRounds.Load() > fullBefore // such as a backup, or a snapshot for a client
-	f.FillsLink = sendsImage || sendsEntries || uploads
+	f.FillsLink = sendsImage || pace.SendTime(int(sentBytes(n)-sentBefore)) > time.Since(began)
+}
+
+// sentBytes returns the size of the entries that a member has sent, and of its uploads, such as backups.
+func sentBytes(n *Node) int64 {
+	sent := n.transport.EntryBytesSent()
+	if t, ok := n.cfg.Transport.(interface{ UploadedBytes() int64 }); ok {
+		sent += t.UploadedBytes()
+	}
+	return sent
 }
 
 // wouldLead reports whether this member competes with a leader that works. With a slow disk, it would soon leave again.

@@ -160,6 +160,7 @@ func (p *peering) serveCopies(ctx context.Context, request *wrapperspb.BytesValu
 	if err := json.Unmarshal(request.Value, &q); err != nil {
 		return err
 	}
+	p.paceCall(ctx)
 	source := sqlstore.FileSource(p.dir.Database())
 	if better := p.ownRows.Load(); better != nil {
 		source = *better

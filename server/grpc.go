@@ -14,10 +14,12 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/reflection"
 
 	"limpet/api"
 	"limpet/internal/member/settings"
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/wire"
@@ -44,7 +46,7 @@ func (s *services) buildGRPC() {
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
 		UnaryInterceptor:  s.auth.markBeforeAnswer(unary),
-		StreamInterceptor: chainStream(calls.StreamInterceptor, s.streams.Interceptor),
+		StreamInterceptor: chainStream(calls.StreamInterceptor, chainStream(s.paceSnapshot, s.streams.Interceptor)),
 		MaxMessageBytes:   s.env.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.env.cfg.MaxStreams,
 		KeepaliveMinTime: s.env.cfg.KeepaliveMinTime, KeepaliveInterval: s.env.cfg.KeepaliveInterval,
 		KeepaliveTimeout: s.env.cfg.KeepaliveTimeout,
@@ -67,6 +69,21 @@ func (s *services) buildGRPC() {
 	calls.Register(s.env.metrics.Registry, s.grpc.GetServiceInfo(), s.env.cfg.Metrics == "extensive")
 	if g, ok := s.grpc.(*wire.Server); ok {
 		s.inPlace = api.NewInPlace(s.api, g, calls)
+	}
+}
+
+// paceSnapshot is a grpc.StreamServerInterceptor. No other answer to a client is paced.
+func (s *services) paceSnapshot(srv any, ss grpc.ServerStream, i *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+	if i.FullMethod == "/etcdserverpb.Maintenance/Snapshot" {
+		s.env.paceCall(ss.Context())
+	}
+	return h(srv, ss)
+}
+
+// paceCall paces the connection of a gRPC call until the call ends, and counts its bytes as an upload.
+func (e *environment) paceCall(ctx context.Context) {
+	if caller, ok := peer.FromContext(ctx); ok {
+		socket.Pace(socket.WithCounter(ctx, &e.uploaded), caller.LocalAddr)
 	}
 }
 

@@ -98,7 +98,7 @@ func openPeering(
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
 		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
-		Services:    p.local.Services(methods, imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
+		Services:    p.local.Services(methods, p.imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
 		ServeDirect: p.local.ServeDirect, OnPush: p.local.ReceivePush,
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
@@ -238,9 +238,10 @@ func peerMethods(built *builtServices) []grpc.MethodDesc {
 }
 
 // imageStream describes the stream with which another member gets the database of this one.
-func imageStream(built *builtServices) grpc.StreamDesc {
+func (e *environment) imageStream(built *builtServices) grpc.StreamDesc {
 	return peer.ByteStream("Image", func(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
 		if s := built.Load(); s != nil {
+			e.paceCall(ctx)
 			return s.replica.node.SendImage(ctx, index.Value, w)
 		}
 		return raftfsm.ErrStopped

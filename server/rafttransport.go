@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -31,8 +32,12 @@ func (s raftStreams) Dial(address raft.ServerAddress, timeout time.Duration) (ne
 // countingTransport counts the databases that raft sends to members that are far behind.
 type countingTransport struct {
 	*raft.NetworkTransport
-	images *ops.Images
+	images   *ops.Images
+	uploaded *atomic.Int64
 }
+
+// UploadedBytes tells raftfsm what else this member has sent over its link.
+func (t countingTransport) UploadedBytes() int64 { return t.uploaded.Load() }
 
 // InstallSnapshot implements raft.Transport.
 func (t countingTransport) InstallSnapshot(id raft.ServerID, address raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {

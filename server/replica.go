@@ -211,7 +211,8 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	c, self := a.cfg, p.dir.Identity().Member()
 	node, err := raftfsm.Open(raftfsm.Config{
 		Dir: p.dir.RaftLog(), MemberID: self, Bootstrap: start.Bootstrap, WasMember: start.WasMember, Store: a.store,
-		Transport: countingTransport{transport, a.metrics.Images}, Peers: a.local, Witnesses: a.local.Witnesses(),
+		Transport: countingTransport{transport, a.metrics.Images, &a.uploaded},
+		Peers:     a.local, Witnesses: a.local.Witnesses(),
 		ElectionTimeout: c.Election, HeartbeatTimeout: c.Election, ProposeTimeout: api.RequestTimeout(c.Election),
 		MaxRequestBytes: c.MaxRequestBytes, SnapshotEntries: c.SnapshotCount, MaxLogBytes: c.MaxLogBytes,
 		NoSync: c.NoFsync, BeforeWrite: c.BeforeWrite(), Logger: a.log.Logger, Observe: a.raftObserver(),

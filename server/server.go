@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"limpet/api/ops"
@@ -50,6 +51,8 @@ type environment struct {
 	wear    *wear.Meter
 	damage  *damage.History
 	budget  *memory.Budget
+
+	uploaded atomic.Int64 // bytes of backups and snapshots that went to other machines; see socket.WithCounter
 
 	recentLog *bugreport.RecentLog
 

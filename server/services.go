@@ -13,6 +13,7 @@ import (
 	"limpet/api/gateway"
 	"limpet/api/ops"
 	"limpet/internal/autocompact"
+	"limpet/internal/socket"
 	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/server/internal/liveness"
@@ -144,7 +145,7 @@ func (s *services) runBackground(p *peering) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(socket.WithCounter(context.Background(), &s.env.uploaded))
 	s.env.life.callAt(stepEndWork, cancel)
 	// Owner: lifecycle; each ends when Stop cancels ctx.
 	run := func(loop func(context.Context)) { s.env.life.wg.Go(func() { loop(ctx) }) }

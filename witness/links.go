@@ -189,7 +189,8 @@ func (l *links) run(conn net.Conn, dialed *target) error {
 		side = tls.Server
 	}
 	secure := side(countedConn{socket.Wrap(conn), l}, l.contacts.current.Load().tls)
-	_ = conn.SetDeadline(time.Now().Add(connectTimeout)) // fails only if the handshake fails, too
+	socket.Pace(context.Background(), secure.LocalAddr()) // it may carry a database
+	_ = conn.SetDeadline(time.Now().Add(connectTimeout))  // fails only if the handshake fails, too
 	if err := secure.Handshake(); err != nil {
 		return err
 	}

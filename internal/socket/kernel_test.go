@@ -14,27 +14,28 @@ import (
 )
 
 // connectPaced paces a connection although it is on loopback.
-func connectPaced(t *testing.T) (*pacedConn, *net.TCPConn) {
+func connectPaced(t *testing.T) (*remoteConn, *net.TCPConn) {
 	linuxtest.Need(t, "TCP_INFO")
 	near, far := connect(t)
-	if needsPacing(near.Conn) {
+	if canBePaced(near.Conn) {
 		t.Error("a connection within the machine would be paced")
 	}
-	return &pacedConn{Conn: near, raw: near.Conn, window: minWindow}, far
+	paced := &remoteConn{Conn: near, raw: near.Conn, window: firstWindow}
+	Pace(t.Context(), paced.LocalAddr())
+	return paced, far
 }
 
-func TestPacedTryWriteLeavesTheRest(t *testing.T) {
+func TestPacedTryWriteLeavesAllToWrite(t *testing.T) {
 	near, far := connectPaced(t)
 	want := make([]byte, 8<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(want) // never fails
 
-	n := near.TryWrite(want)
-	if n == 0 || n > minWindow {
-		t.Errorf("TryWrite took %d bytes, want some, and at most %d", n, minWindow)
+	if n := near.TryWrite(want); n != 0 {
+		t.Errorf("TryWrite took %d bytes, want none", n)
 	}
 	go func() {
 		defer near.Close()
-		_, _ = near.Write(want[n:]) // the reader notices an error
+		_, _ = near.Write(want) // the reader notices an error
 	}()
 
 	if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, want) {

@@ -57,15 +57,15 @@ func CloseAll[C io.Closer](all []C) {
 	}
 }
 
-// Wrap is like New, but keeps other connections. The writes to another machine are paced: see pace.go.
+// Wrap is like New, but keeps other connections. Pace can pace the result.
 func Wrap(c net.Conn) net.Conn {
 	wrapped := c
 	if s := New(c); s != nil {
 		wrapped = s
 	}
 
-	if needsPacing(c) {
-		return &pacedConn{Conn: wrapped, raw: c, window: 4 * minWindow}
+	if canBePaced(c) {
+		return &remoteConn{Conn: wrapped, raw: c, window: firstWindow}
 	}
 	return wrapped
 }

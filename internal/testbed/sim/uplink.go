@@ -16,7 +16,7 @@ const (
 )
 
 // Uplink is the router of a site. Give the same one to all lines that leave the site. Only connections that are made
-// after that tell their state to package socket, and so are paced.
+// after that tell their state to package socket, and so can be paced.
 type Uplink struct {
 	BytesPerSecond int
 	Queue          time.Duration // the longest wait in the router

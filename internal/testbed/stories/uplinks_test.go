@@ -1,15 +1,23 @@
 package stories
 
 import (
+	"errors"
+	"io"
+	"math/rand/v2"
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"limpet/internal/testbed/membertest"
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
 
 // useUplinks puts each board behind a router of its own, and into a VPN with the smallest MTU.
-func (s *story) useUplinks() {
+func (s *story) useUplinks() map[*board]*sim.Uplink {
 	s.network.SetBuffers(4 << 20) // as in Linux; small ones would keep the queues short
 
 	uplinks := make(map[*board]*sim.Uplink)
@@ -24,6 +32,7 @@ func (s *story) useUplinks() {
 			}
 		}
 	}
+	return uplinks
 }
 
 // TestReturningMemberYieldsToWrites has a leader whose uplink also carries what another member has missed.
@@ -75,4 +84,86 @@ func (s *story) wantCalmReturn(syncTime time.Duration) {
 	if now := s.term(); now != term || w.failed > 0 {
 		s.violation("the term has gone from %d to %d, and %d writes have failed", term, now, w.failed)
 	}
+}
+
+// TestLeaderStaysDuringItsUpload has a client that downloads a snapshot over the leader's uplink. Even the short queue
+// of a paced transfer makes that leader look much more distant than the others.
+func TestLeaderStaysDuringItsUpload(t *testing.T) {
+	onUplinks(t, func(s *story, leader *board, client *grpc.ClientConn) {
+		term := s.term()
+		w := s.writeSteadily(leader)
+		for began := time.Now(); time.Since(began) < toMoveLeader; {
+			stream, err := pb.NewMaintenanceClient(client).Snapshot(s.clientsCtx, &pb.SnapshotRequest{})
+			for err == nil {
+				_, err = stream.Recv()
+			}
+			if !errors.Is(err, io.EOF) {
+				s.t.Fatal(err)
+			}
+		}
+
+		w.stop()
+		if now := s.term(); now != term || w.failed > 0 {
+			s.violation("the term has gone from %d to %d, and %d writes have failed", term, now, w.failed)
+		}
+	})
+}
+
+// TestListIsNotPaced gives the client a link whose acknowledgements come late. A window would need many round trips.
+func TestListIsNotPaced(t *testing.T) {
+	onUplinks(t, func(s *story, leader *board, client *grpc.ClientConn) {
+		const roundTrip = time.Second
+		uplink := &sim.Uplink{BytesPerSecond: 100 << 20, Queue: time.Second}
+		s.network.SetLine(leader.host, s.network.Host(distantClient), sim.Line{Delay: roundTrip / 2, Uplink: uplink})
+
+		began := time.Now()
+		list := &pb.RangeRequest{Key: []byte("large"), RangeEnd: []byte("largf"), Serializable: true}
+		membertest.Must(s.t, membertest.ErrorOf(pb.NewKVClient(client).Range(s.clientsCtx, list)))
+		if took := time.Since(began); took > 2*roundTrip {
+			s.violation("the list has taken %v, with a round trip of %v", took, roundTrip)
+		}
+	})
+}
+
+// TestDistantLeaderLeavesDespiteLargeWrites has writes that each fill a window, but together no link.
+func TestDistantLeaderLeavesDespiteLargeWrites(t *testing.T) {
+	onUplinks(t, func(s *story, old *board, _ *grpc.ClientConn) {
+		uplink := &sim.Uplink{BytesPerSecond: 4 << 20, Queue: time.Second}
+		s.setLines(old, sim.Line{Delay: 100 * time.Millisecond, Uplink: uplink})
+
+		put := &pb.PutRequest{Key: []byte("large"), Value: make([]byte, 60_000)}
+		_, _ = rand.NewChaCha8([32]byte{}).Read(put.Value) // never fails
+		s.await(toMoveLeader, "another leader", func() bool {
+			_, _ = pb.NewKVClient(old.conn).Put(s.clientsCtx, put) // may fail during the handover
+			time.Sleep(3 * time.Second)
+			leader := s.leader()
+			return leader != nil && leader != old
+		})
+	})
+}
+
+// distantClient is the address of a host that gets its answers through the leader's uplink.
+const distantClient = "10.0.9.1"
+
+// onUplinks runs a test on three members with some megabytes. client is connected from distantClient to the leader.
+func onUplinks(t *testing.T, test func(s *story, leader *board, client *grpc.ClientConn)) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newStory(t, network, shapes[0], 1)
+		defer s.end()
+		uplinks := s.useUplinks()
+		s.startBoards()
+		leader, _ := s.roles()
+		s.putRandom(leader, 3<<20)
+
+		host := network.Host(distantClient)
+		network.SetLine(leader.host, host, sim.Line{Delay: 12 * time.Millisecond, Uplink: uplinks[leader]})
+		client, err := grpc.NewClient("passthrough:///"+leader.ip+":2379", grpc.WithContextDialer(host.Dial),
+			grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithInitialWindowSize(8<<20), grpc.WithInitialConnWindowSize(8<<20))
+		membertest.Must(t, err)
+		defer client.Close()
+
+		test(s, leader, client)
+	})
 }
