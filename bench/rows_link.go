@@ -30,6 +30,11 @@ var (
 		quality: poorlink.Quality{Delay: 40 * time.Millisecond},
 		uplink:  poorlink.Uplink{Rate: 100_000_000, LongestWait: 120 * time.Millisecond},
 	}
+	jitteryLink = siteLink{
+		title:   "30 Mbit/s and 15 ms of jitter",
+		quality: poorlink.Quality{Delay: 2 * time.Millisecond, Jitter: 15 * time.Millisecond},
+		uplink:  poorlink.Uplink{Rate: 30_000_000, LongestWait: 400 * time.Millisecond},
+	}
 )
 
 // linkRows returns the rows that show how a store uses the link of a site.
@@ -46,6 +51,8 @@ func linkRows() []*row {
 		transfer{name: "longlog", title: "a member gets 36 MB of log", link: longLink, bytes: 36e6,
 			configure: withLongLog}.catchUpRow(),
 		transfer{name: "longdb", title: "a member gets a database of 120 MB", link: longLink, bytes: 120e6,
+			configure: withShortLog}.catchUpRow(),
+		transfer{name: "jitterdb", title: "a member gets a database of 36 MB", link: jitteryLink, bytes: 36e6,
 			configure: withShortLog}.catchUpRow(),
 		trafficRow(),
 	}

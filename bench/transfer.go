@@ -46,7 +46,7 @@ type transferRound struct {
 func (t transfer) row(measure func(*transferRound, context.Context) error) *row {
 	r := &row{name: t.name, members: threeMembers, sides: sidesWithRelease, rounds: oneRound, measuresLink: true}
 	run := together
-	isFast := t.link == longLink
+	isFast := t.link != thinLink
 	if isFast {
 		run = inTurn // several sides would compete for the processor
 	}
