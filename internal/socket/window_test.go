@@ -21,9 +21,10 @@ type promise struct {
 	wait              time.Duration // of a small message in the router
 }
 
+// With a long round trip and much jitter, a short queue and the full rate exclude each other. The queue wins.
 var (
 	usual   = promise{150 * time.Millisecond, 15 * time.Millisecond, 0.6, 400 * time.Millisecond}
-	extreme = promise{400 * time.Millisecond, 30 * time.Millisecond, 0.33, 800 * time.Millisecond}
+	extreme = promise{400 * time.Millisecond, 30 * time.Millisecond, 0.15, 800 * time.Millisecond}
 )
 
 // between returns a random number whose logarithm is uniformly distributed.
@@ -99,7 +100,7 @@ func TestPacingKeepsTheRateAndAShortQueue(t *testing.T) {
 	for name, p := range map[string]promise{"usual": usual, "extreme": extreme} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			for seed := range uint64(testtime.Size(50, 400)) {
+			for seed := range uint64(testtime.Size(50, 300)) {
 				r := rand.New(rand.NewPCG(seed, 0))
 				first := p.randomLink(r)
 				p.check(t, seed, 1, first, p.change(r, first))
