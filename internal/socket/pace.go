@@ -60,10 +60,13 @@ func Pace(ctx context.Context, local net.Addr) {
 
 // canBePaced reports whether c leads to another machine, and the kernel tells enough about it.
 func canBePaced(c net.Conn) bool {
-	_, hasFlight := platform.FlightOf(c)
+	if _, ok := platform.FlightOf(c); !ok {
+		return false
+	}
+
 	local, _ := c.LocalAddr().(*net.TCPAddr)
 	remote, _ := c.RemoteAddr().(*net.TCPAddr)
-	return hasFlight && local != nil && remote != nil && !remote.IP.IsLoopback() && !remote.IP.Equal(local.IP)
+	return local != nil && remote != nil && !remote.IP.IsLoopback() && !remote.IP.Equal(local.IP)
 }
 
 // LocalAddr implements net.Conn. The result is not a *net.TCPAddr.
