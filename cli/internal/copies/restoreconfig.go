@@ -173,7 +173,9 @@ func (r *configRestore) leaveOutPlaces(flags *oldFlags) {
 func (r *configRestore) merge(old *archive.Settings, replaces bool, from, publicKey string) error {
 	flags := &oldFlags{values: map[string]string{}}
 	if old != nil {
-		flags = describeThisMachine().adaptFlags(*old, replaces, r.isGiven)
+		machine := describeThisMachine()
+		machine.isForTrial = r.isTrial()
+		flags = machine.adaptFlags(*old, replaces, r.isGiven)
 	}
 	if publicKey != "" && !r.isGiven("backup-public-key") { // the member may have been off when the key was changed
 		flags.values["backup-public-key"] = publicKey

@@ -22,6 +22,7 @@ import (
 type thisMachine struct {
 	hostname, board string
 	addresses       []netip.Prefix // with their networks; nil: unknown
+	isForTrial      bool           // it may lack the firewall of the real node
 }
 
 func describeThisMachine() thisMachine {
@@ -144,6 +145,9 @@ func (f *oldFlags) leaveOut(reason string, matches func(flag string) bool) {
 // Only members with a token get the defaults for their peers.
 func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
 	isForPeers := !strings.Contains(flag, "-client-") && !strings.Contains(flag, "-metrics-")
+	// The member has no peers any more, and their port may have no TLS. A certificate from a file lacks a new address.
+	staysLocal := isForPeers || m.isForTrial || f.values["cert-file"] != ""
+
 	var values, lacking []string
 	for _, value := range cmdline.SplitList(f.values[flag]) {
 		host, _, _ := net.SplitHostPort(value)
@@ -153,7 +157,7 @@ func (m thisMachine) adaptAddresses(f *oldFlags, flag string, hasToken bool) {
 		if a, err := netip.ParseAddr(host); err == nil && m.lacksAddress(a) {
 			lacking = append(lacking, host)
 			own := m.addressNear(a)
-			if isForPeers { // such a member has no peers any more, and its port may have no TLS
+			if staysLocal {
 				own = loopback
 			}
 			value = strings.Replace(value, net.JoinHostPort(host, ""), net.JoinHostPort(own.String(), ""), 1)

@@ -77,6 +77,8 @@ func TestAdaptFlags(t *testing.T) {
 				"listen-peer-urls=http://10.0.0.1:3",
 			want: "listen-client-urls=https://10.0.0.2:1,https://[fd01::2]:1 " +
 				"advertise-client-urls=https://10.0.0.2:1 listen-peer-urls=http://127.0.0.1:3"},
+		{what: "an own certificate", old: "listen-client-urls=https://10.0.0.1:1 cert-file=/c",
+			want: "listen-client-urls=https://127.0.0.1:1 cert-file=/c"},
 		{what: "localhost", old: "listen-client-urls=http://10.0.0.9:1,http://localhost:1", want: "listen-client-urls=http://127.0.0.1:1"},
 		{what: "plain peers", noToken: true, old: "listen-peer-urls=http://10.0.0.9:3", want: "listen-peer-urls=http://127.0.0.1:3"},
 		{what: "no token", noToken: true, want: "listen-peer-urls=http://localhost:2380"},

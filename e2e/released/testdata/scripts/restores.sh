@@ -13,6 +13,13 @@ ip address add 192.0.2.2/24 dev eth0
 works limpet restore --from /mnt/nas --recovery-key-file recovery-key --config-file /srv/new/config.yaml \
 	--data-dir /srv/new/data
 same limpet config get --file /srv/new/config.yaml listen-client-urls
+
+about rehearsal
+mkdir /srv/trial
+echo "backup: ''" >/srv/trial/config.yaml
+works limpet restore --from /mnt/nas --recovery-key-file recovery-key --config-file /srv/trial/config.yaml \
+	--data-dir /srv/trial/data
+same limpet config get --file /srv/trial/config.yaml listen-client-urls
 ip address add 192.0.2.1/24 dev eth0
 
 about seed
