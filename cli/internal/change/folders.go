@@ -156,7 +156,8 @@ func (c installation) takeBackupOwnerID(ctx context.Context, r *cluster.Report) 
 	}
 
 	c.info("giving the user limpet the ID %d, which owns the cluster's backup in %s", owner.UID, dir)
-	if _, err := Output(ctx, "sh", "-c", c.changeUserScript(&c.old, owner.UID)); err != nil {
+	script := fmt.Sprintf("%s && test $(id -u limpet) = %d", c.changeUserScript(&c.old, owner.UID), owner.UID)
+	if _, err := Output(ctx, "sh", "-c", script); err != nil {
 		c.alert("that has failed: %v. Run limpet doctor", err)
 	}
 }
