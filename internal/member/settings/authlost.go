@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/member/authmark"
 	"limpet/internal/shell"
+	"limpet/server/clientport"
 	"limpet/server/datadir"
 )
 
@@ -17,11 +19,14 @@ import (
 // owner.
 func HasClientPort(c *Config) bool {
 	urls := slices.Concat(c.ListenClientURLs, c.ListenClientHTTPURLs)
-	return slices.ContainsFunc(urls, func(url string) bool { return !strings.HasPrefix(url, "unix") })
+	return slices.ContainsFunc(urls, func(u string) bool { return !strings.HasPrefix(u, "unix") })
 }
 
 // OwnerURL returns the URL at which a member that has lost authentication serves the owner of its data directory.
-func OwnerURL(dataDir string) string { return "unix://" + absolute(dataDir, authmark.SocketName) }
+func OwnerURL(dataDir string) string {
+	u := url.URL{Scheme: "unix", Path: absolute(dataDir, authmark.SocketName)}
+	return strings.ReplaceAll(u.String(), ",", "%2C") // a comma separates endpoints
+}
 
 // ServesOnlyOwner reports whether commands must use OwnerURL. The socket stays until the member stops, so that no
 // command loses it halfway. The mark says when the ports are open again.
@@ -45,6 +50,10 @@ func AuthLostFinding(c *Config, rules *auth.Rules, name string) finding.Finding 
 		" serves only its owner, at a socket: any other client could read and change all keys.")
 	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(absolute(c.DataDir, authmark.FileName)) +
 		"` on that member's node. To turn it on, run this there, and then add the other users:"
+
+	if len(absolute(c.DataDir, authmark.SocketName)) > clientport.MaxSocketPath {
+		return f // there is no socket; the manual has another way
+	}
 
 	etcdctl := "limpet etcdctl "
 	if c.Service.Name != "limpet" { // limpet finds only the usual installation by itself
