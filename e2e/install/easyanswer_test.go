@@ -116,6 +116,8 @@ func TestRestoreOpensNoPort(t *testing.T) {
 	first.Must("systemctl restart limpet")
 	first.checkHoldsClients(second)
 	first.Must("limpet put owner writes")
+	first.Must("! limpet etcdctl endpoint health --command-timeout 1s")
+	checkSays(t, first.typeLine("sudo limpet config set --restart"), "not ready yet", "authentication")
 	checkSays(t, first.Must("limpet status || true"), "waiting")
 	checkSays(t, first.Must("runuser -u nobody -- limpet get owner --timeout 1s --endpoints "+
 		"unix:///var/lib/limpet/owner.sock 2>&1 || true"), "permission denied")

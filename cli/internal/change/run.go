@@ -14,6 +14,8 @@ import (
 
 	"limpet/cli/printer"
 	"limpet/internal/fileutil"
+	"limpet/internal/finding"
+	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/safefile"
 	"limpet/server/datadir"
@@ -172,6 +174,9 @@ func (r *run) restart(ctx context.Context, mayWait bool) error {
 	r.Service.syncTime = fileutil.SyncTime(dir)
 
 	waiting, err := r.Service.restart(ctx, mayWait)
+	if settings.ServesOnlyOwner(r.next.DataDir) { // for the service manager, it is ready
+		waiting = finding.WaitsForAuth
+	}
 	if err == nil && waiting != "" {
 		r.say("%s is running, but not ready yet: it is waiting %s", r.Service.Name, waiting)
 	} else if err == nil {

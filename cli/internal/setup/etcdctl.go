@@ -224,7 +224,8 @@ func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
 		mc.Endpoints = []string{"127.0.0.1:2379"}
 		return nil, nil
 	}
-	if settings.ServesOnlyOwner(m.Config.DataDir) {
+	asksHealth := slices.Contains(args, "endpoint") && slices.Contains(args, "health") // as other clients see it
+	if settings.ServesOnlyOwner(m.Config.DataDir) && !asksHealth {
 		m.Endpoint = settings.OwnerURL(m.Config.DataDir)
 	}
 	mc.Endpoints, mc.Remedy = []string{m.Endpoint}, m.Remedy()
