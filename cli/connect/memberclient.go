@@ -86,7 +86,11 @@ func NewClient(c *cli.Context) (*Client, error) {
 	}
 	mc.Remedy = "start a member with limpet server, or name another address with --endpoints"
 	given := c.IsSet("endpoints")
-	if dir != "" && !given && (mc.useOwnerSocket(dir) || mc.usePlainMember(c.Context, dir)) {
+	hasOnlyDir := dir != "" && !given
+	if hasOnlyDir && mc.useOwnerSocket(dir) {
+		return mc, nil
+	}
+	if hasOnlyDir && mc.usePlainMember(c.Context, dir) {
 		return mc, nil
 	}
 	if dir != "" {

@@ -154,7 +154,8 @@ func (i *CertIssuer) Certificate(local net.Addr) (*tls.Certificate, error) {
 	ip := net.IP(at.Addr().AsSlice())
 	tokens := i.Ring.Fingerprints()
 	isCurrent := i.cert != nil && slices.Equal(i.tokens, tokens)
-	if isCurrent && (ip == nil || slices.ContainsFunc(i.cert.Leaf.IPAddresses, ip.Equal)) {
+	lacksAddress := isCurrent && ip != nil && !slices.ContainsFunc(i.cert.Leaf.IPAddresses, ip.Equal)
+	if isCurrent && !lacksAddress {
 		return i.cert, nil
 	}
 	names := slices.Clone(i.Names)
