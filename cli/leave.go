@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
+	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/lazy"
@@ -37,7 +39,7 @@ func leaveCommand() *cli.Command {
 				dir = m.Config.DataDir
 			}
 		}
-		if dir == "" || c.IsSet("endpoints") {
+		if dir == "" || cmdline.IsOnCommandLine(c, "endpoints") {
 			return remote(c)
 		}
 		return leaveLocally(c, dir)
@@ -85,6 +87,18 @@ func memberLeave(ctx context.Context, c *cli.Context, client *clientv3.Client) e
 	if err != nil {
 		return err
 	}
+
+	// A profile often has a variable with all members, or with another cluster. Its first URL is no order to remove
+	// another member than this machine's.
+	isNamed := cmdline.IsOnCommandLine(c, "endpoints") || len(cmdline.SplitList(os.Getenv("LIMPET_ENDPOINTS"))) == 1
+	if m, _ := connect.FindInstalledMember(); m != nil && !isNamed { // without a variable, NewClient returns the error
+		own, err := client.Status(ctx, m.Endpoint)
+		if err != nil || own.Header.MemberId != st.Header.MemberId {
+			return fmt.Errorf("a variable names %s, which may not be this machine's member; give --data-dir %s "+
+				"for this machine's member, or --endpoints for another", client.Endpoints()[0], m.Config.DataDir)
+		}
+	}
+
 	list, err := client.MemberList(ctx)
 	if err != nil {
 		return err

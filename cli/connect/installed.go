@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -19,7 +18,6 @@ import (
 	"limpet/cli/serverflags"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
-	"limpet/internal/shell"
 	"limpet/server"
 )
 
@@ -176,24 +174,6 @@ func (p Credentials) TLSConfig(system bool) (*tls.Config, error) {
 	pair, err := tls.X509KeyPair(p.Cert, p.Key)
 	cfg.Certificates = []tls.Certificate{pair}
 	return cfg, err
-}
-
-// DataDir returns the data directory for a command: that of --data-dir or its variable, else that of the
-// installed member, else the default.
-func DataDir(c *cli.Context) (string, error) {
-	dir := c.String("data-dir")
-	if c.IsSet("data-dir") {
-		return dir, nil
-	}
-	m, err := FindInstalledMember()
-	if m == nil || err != nil {
-		return dir, err
-	}
-	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); dir != "" && err == nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: using the installed member, in %s; "+
-			"for the member in this directory, give --data-dir %s\n", m.Config.DataDir, shell.Word(dir))
-	}
-	return m.Config.DataDir, nil
 }
 
 // DataDirFlag returns the flag for the data directory of a member on this machine.

@@ -12,8 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +24,6 @@ import (
 	"limpet/certs"
 	"limpet/cli/cmdline"
 	"limpet/cluster"
-	"limpet/internal/member/settings"
 	"limpet/server"
 	"limpet/textfile"
 )
@@ -70,92 +67,6 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 			"the command derives its TLS certificates from that member's token"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer", Value: timeout},
 	}
-}
-
-// NewClient returns the client for a command with ClientFlags. Without --endpoints or its variable, it
-// leads to the installed member.
-func NewClient(c *cli.Context) (*Client, error) {
-	dir := c.String("data-dir")
-	if dir != "" && c.String("cacert")+c.String("cert") != "" {
-		err := errors.New("--data-dir replaces --cacert, --cert and --key; give only one of them")
-		return nil, ExplainVariables(c, err)
-	}
-	mc, err := NewRemoteClient(c, "endpoints", "")
-	if err != nil {
-		return nil, ExplainVariables(c, err)
-	}
-	mc.Remedy = "start a member with limpet server, or name another address with --endpoints"
-	given := c.IsSet("endpoints")
-	hasOnlyDir := dir != "" && !given
-	if hasOnlyDir && mc.useOwnerSocket(dir) {
-		return mc, nil
-	}
-	if hasOnlyDir && mc.usePlainMember(c.Context, dir) {
-		return mc, nil
-	}
-	if dir != "" {
-		p, err := tokenCredentials(dir)
-		if err != nil {
-			return nil, err
-		}
-		if mc.TLS, err = p.TLSConfig(false); err != nil {
-			return nil, err
-		}
-	}
-	if given && (mc.TLS != nil || !slices.ContainsFunc(mc.Endpoints, UsesTLS)) {
-		return mc, nil // the installed member's certificates are not needed
-	}
-	m, err := FindInstalledMember()
-	switch {
-	case given && (err != nil || m == nil):
-		return mc, nil
-	case given:
-		if p, err := m.Credentials(); err == nil {
-			mc.installedTLS, _ = p.TLSConfig(true)
-		}
-		return mc, nil
-	case err != nil:
-		return nil, err
-	case m == nil || m.Endpoint == "" || dir != "" && filepath.Clean(dir) != filepath.Clean(m.Config.DataDir):
-		return mc, nil
-	case mc.useOwnerSocket(m.Config.DataDir):
-		return mc, nil
-	}
-	mc.Endpoints, mc.httpEndpoint = []string{m.Endpoint}, m.httpEndpoint
-	mc.Remedy = m.Remedy()
-	if mc.TLS == nil && (UsesTLS(m.Endpoint) || UsesTLS(m.httpEndpoint)) {
-		p, err := m.Credentials()
-		if err != nil {
-			return nil, err
-		}
-		mc.TLS, err = p.TLSConfig(false)
-		return mc, err
-	}
-	return mc, nil
-}
-
-// useOwnerSocket leads to the member that runs with dir, if it serves only its owner.
-func (mc *Client) useOwnerSocket(dir string) bool {
-	if !settings.ServesOnlyOwner(dir) {
-		return false
-	}
-	mc.Endpoints = []string{settings.OwnerURL(dir)}
-	mc.TLS = nil
-	return true
-}
-
-// usePlainMember leads to the member that runs with dir, if it serves clients without TLS. Its token, which the
-// members use among themselves, is then of no use to a client.
-func (mc *Client) usePlainMember(ctx context.Context, dir string) bool {
-	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
-	defer cancel()
-	running, err := server.AdminOf(dir).Settings(ctx)
-	if err != nil || slices.ContainsFunc(slices.Concat(running.ClientURLs, running.ClientHTTPURLs), UsesTLS) {
-		return false
-	}
-	m := new(InstalledMember)
-	mc.Endpoints, mc.httpEndpoint = []string{m.localURL(running.ClientURLs)}, m.localURL(running.ClientHTTPURLs)
-	return true
 }
 
 // RemoteFlags returns the flags for a server that is not limpet. endpoints is the name of the flag for its

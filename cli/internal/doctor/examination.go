@@ -14,6 +14,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
@@ -125,7 +126,8 @@ func (e *examination) withTimeout(step string) (context.Context, context.CancelF
 
 // findMember looks for the settings and the data directory of a member on this machine.
 func (e *examination) findMember() {
-	if e.c.IsSet("endpoints") {
+	isByVariable := e.c.IsSet("endpoints") && e.c.String("data-dir") == ""
+	if isByVariable || cmdline.IsOnCommandLine(e.c, "endpoints") {
 		return
 	}
 	named := os.Getenv("LIMPET_CONFIG_FILE")

@@ -1,0 +1,144 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/internal/member/settings"
+	"limpet/internal/shell"
+	"limpet/server"
+)
+
+// The target of a command is the first of these that is given. docs/reference.md has the same list.
+//
+//  1. --endpoints on the command line.
+//  2. --data-dir on the command line.
+//  3. The variables of these flags.
+//  4. The member in LIMPET_CONFIG_FILE, or else the installed member.
+//  5. The flag's default.
+//
+// NewClient applies that order for a command that calls a client port, and DataDir for one that needs a directory.
+
+// NewClient returns the client for a command with ClientFlags.
+func NewClient(c *cli.Context) (*Client, error) {
+	dir := c.String("data-dir")
+	for _, name := range []string{"cacert", "cert", "key"} {
+		if dir != "" && !cmdline.IsOnCommandLine(c, name) {
+			_ = c.Set(name, "") // drops the variable; it fails only for an unknown flag
+		}
+	}
+	if dir != "" && c.String("cacert")+c.String("cert") != "" {
+		return nil, errors.New("--data-dir replaces --cacert, --cert and --key; give only one of them")
+	}
+
+	mc, err := NewRemoteClient(c, "endpoints", "")
+	if err != nil {
+		return nil, ExplainVariables(c, err)
+	}
+	mc.Remedy = "start a member with limpet server, or name another address with --endpoints"
+
+	hasOnlyDir := dir != "" && !cmdline.IsOnCommandLine(c, "endpoints")
+	isFound := hasOnlyDir && (mc.useOwnerSocket(dir) || mc.useRunningMember(c.Context, dir))
+	if isFound && !UsesTLS(mc.Endpoints[0]) && !UsesTLS(mc.httpEndpoint) {
+		return mc, nil
+	}
+	if dir != "" {
+		p, err := tokenCredentials(dir)
+		if err != nil {
+			return nil, err
+		}
+		if mc.TLS, err = p.TLSConfig(false); err != nil {
+			return nil, err
+		}
+	}
+
+	// If no member answers in dir, a variable may name other members of its cluster. Only TLS proves that they are.
+	given := c.IsSet("endpoints")
+	isPlain := func(endpoint string) bool { return mc.tlsConfig(endpoint) == nil }
+	if given && hasOnlyDir && !isFound && slices.ContainsFunc(mc.Endpoints, isPlain) {
+		return nil, fmt.Errorf("no member answers in %s; start it, or name another one with --endpoints", dir)
+	}
+	needsNoInstalledTLS := mc.TLS != nil || !slices.ContainsFunc(mc.Endpoints, UsesTLS)
+	if isFound || given && needsNoInstalledTLS {
+		return mc, nil
+	}
+
+	m, err := FindInstalledMember()
+	switch {
+	case given && (err != nil || m == nil):
+		return mc, nil
+	case given:
+		if p, err := m.Credentials(); err == nil {
+			mc.installedTLS, _ = p.TLSConfig(true)
+		}
+		return mc, nil
+	case err != nil:
+		return nil, err
+	case m == nil || m.Endpoint == "" || dir != "" && filepath.Clean(dir) != filepath.Clean(m.Config.DataDir):
+		return mc, nil
+	case mc.useOwnerSocket(m.Config.DataDir):
+		return mc, nil
+	}
+
+	mc.Endpoints, mc.httpEndpoint = []string{m.Endpoint}, m.httpEndpoint
+	mc.Remedy = m.Remedy()
+	if mc.TLS == nil && (UsesTLS(m.Endpoint) || UsesTLS(m.httpEndpoint)) {
+		p, err := m.Credentials()
+		if err != nil {
+			return nil, err
+		}
+		mc.TLS, err = p.TLSConfig(false)
+		return mc, err
+	}
+	return mc, nil
+}
+
+// useOwnerSocket leads to the member that runs with dir, if it serves only its owner.
+func (mc *Client) useOwnerSocket(dir string) bool {
+	if !settings.ServesOnlyOwner(dir) {
+		return false
+	}
+	mc.Endpoints = []string{settings.OwnerURL(dir)}
+	mc.TLS = nil
+	return true
+}
+
+// useRunningMember leads to the member that runs with dir, and reports whether there is one.
+func (mc *Client) useRunningMember(ctx context.Context, dir string) bool {
+	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
+	defer cancel()
+	running, err := server.AdminOf(dir).Settings(ctx)
+	if err != nil {
+		return false
+	}
+
+	m := new(InstalledMember)
+	mc.Endpoints, mc.httpEndpoint = []string{m.localURL(running.ClientURLs)}, m.localURL(running.ClientHTTPURLs)
+	return true
+}
+
+// DataDir returns the data directory for a command: that of --data-dir or its variable, else that of the
+// installed member, else the default.
+func DataDir(c *cli.Context) (string, error) {
+	dir := c.String("data-dir")
+	if c.IsSet("data-dir") {
+		return dir, nil
+	}
+	m, err := FindInstalledMember()
+	if m == nil || err != nil {
+		return dir, err
+	}
+	if _, err := os.Stat(filepath.Join(dir, "limpet.json")); dir != "" && err == nil {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: using the installed member, in %s; "+
+			"for the member in this directory, give --data-dir %s\n", m.Config.DataDir, shell.Word(dir))
+	}
+	return m.Config.DataDir, nil
+}
+
