@@ -1,6 +1,11 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/connect"
@@ -36,6 +41,13 @@ func memberVerdict(c *cli.Context) (canstop.Verdict, error) {
 	if err != nil {
 		return canstop.Verdict{}, err
 	}
+
+	// A stopped member may stop. A directory without one says nothing about the member that this machine has.
+	_, err = os.Stat(filepath.Join(dir, "limpet.json"))
+	if node, _ := change.FindNode(); errors.Is(err, os.ErrNotExist) && node != nil && node.Config.DataDir != dir {
+		return canstop.Verdict{}, fmt.Errorf("found no member in %s; this machine's is in %s", dir, node.Config.DataDir)
+	}
+
 	return change.CanStop(c.Context, dir, func(r *cluster.Report) canstop.Votes {
 		v := change.MemberVotes(r)
 		v.HasLastAPIServer = !c.Bool("ignore-k3s") && hasLastAPIServer(r)
