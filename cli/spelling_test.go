@@ -59,5 +59,5 @@ func TestSpellingsHaveEffect(t *testing.T) {
 	wantRefusal(t, "give one", "snapshot", "save", "--out", dir, "--place", dir)
 	wantRefusal(t, "give one", "backup", "enable", "--place", dir, dir)
 	wantRefusal(t, "--dir and --place are the same flag", "snapshot", "list", "--place", dir, "--dir", dir)
-	wantRefusal(t, "PLACE is empty", "backup", "enable", "--place", "")
+	wantRefusal(t, "--place is empty", "backup", "enable", "--place", "")
 }

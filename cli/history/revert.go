@@ -158,7 +158,7 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 		return scope, errors.New("--namespace replaces KEY and --prefix; name one object as in deployment/web -n shop")
 	case c.IsSet("namespace") && !namespaceName().MatchString(scope.Namespace):
 		return scope, cmdline.InvalidValue("namespace", scope.Namespace, "the name of a namespace, such as default")
-	case scope.Namespace == "" && (len(args) == 0 || scope.Key == "" && !scope.Prefix):
+	case scope.Namespace == "" && scope.Key == "":
 		return scope, errors.New("say what to revert: KEY, --prefix KEY or --namespace NAME; see limpet revert --help")
 	}
 	return scope, nil

@@ -83,6 +83,7 @@ func setDefaults(c *cli.Command) {
 		setDefaults(below)
 	}
 	c.OnUsageError = cmdline.OnUsageError
+	c.Before = refuseEmptyValues
 	for _, f := range c.Flags {
 		if s, ok := f.(*cli.StringFlag); ok && s.Name == "output" {
 			s.Action = checkOutput
