@@ -74,10 +74,10 @@ func addMemberFlags(args []string) ([]string, error) {
 	if readable, err := etcdctlCanParse(args); !readable {
 		return args, err
 	}
+	flags := parseEtcdctlFlags(args)
 	for _, flag := range []string{"endpoints", "cacert", "cert", "key", "user"} { // as for the other commands
-		isTyped := slices.Contains(args, "--"+flag) || slices.Contains(args, "--"+flag+"=") // even with an empty value
 		value := os.Getenv("LIMPET_" + strings.ToUpper(flag))
-		if value != "" && !isTyped && etcdctlFlagValue(args, flag) == "" {
+		if value != "" && !flags.Changed(flag) && flags.value(flag) == "" {
 			if err := os.Setenv(etcdctlVariable(flag), value); err != nil {
 				return nil, err
 			}
@@ -92,9 +92,9 @@ func addMemberFlags(args []string) ([]string, error) {
 	if len(args) == 0 || slices.ContainsFunc(args, func(a string) bool { return slices.Contains(wordsWithoutMember, a) }) {
 		err = nil
 	} else if err == nil {
-		err = awaitListening(mc, args)
+		err = awaitListening(mc, flags)
 		if err == nil && len(found) == 0 {
-			err = connect.CheckPlain(mc.Endpoints, etcdctlHasTLSFlags(args))
+			err = connect.CheckPlain(mc.Endpoints, flags.hasTLS())
 		}
 	}
 	if err != nil {
@@ -115,9 +115,9 @@ func addMemberFlags(args []string) ([]string, error) {
 
 // awaitListening waits for an endpoint until the longer of etcdctl's timeouts has passed. The server may be about to
 // start, as another user or on another machine.
-func awaitListening(mc *connect.Client, args []string) error {
-	dial, _ := time.ParseDuration(etcdctlFlagValue(args, "dial-timeout")) // etcdctl reports an invalid value
-	call, _ := time.ParseDuration(etcdctlFlagValue(args, "command-timeout"))
+func awaitListening(mc *connect.Client, flags etcdctlFlags) error {
+	dial, _ := time.ParseDuration(flags.value("dial-timeout")) // etcdctl reports an invalid value
+	call, _ := time.ParseDuration(flags.value("command-timeout"))
 	for end := time.Now().Add(cmp.Or(max(dial, call), etcdctlTimeout)); ; time.Sleep(100 * time.Millisecond) {
 		if err := mc.CheckListening(mc.Endpoints...); err == nil || time.Now().After(end) {
 			return err
@@ -125,17 +125,10 @@ func awaitListening(mc *connect.Client, args []string) error {
 	}
 }
 
-// etcdctlHasTLSFlags reports whether args or variables may make etcdctl use TLS for an endpoint without a scheme.
-func etcdctlHasTLSFlags(args []string) bool {
-	return slices.ContainsFunc([]string{"cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify"}, func(flag string) bool {
-		return etcdctlFlagValue(args, flag) != "" || slices.Contains(args, "--"+flag)
-	})
-}
-
 // addDefaultPorts returns args with the default port in endpoints that have none. It changes etcdctl's variable
 // in the same way.
 func addDefaultPorts(args []string) ([]string, error) {
-	tlsFlags := etcdctlHasTLSFlags(args)
+	tlsFlags := parseEtcdctlFlags(args).hasTLS()
 	complete := func(list string) string {
 		endpoints := strings.Split(list, ",")
 		for i, ep := range endpoints {
@@ -212,8 +205,9 @@ func etcdctlTree() *cobra.Command {
 // that etcdctl will use, unless etcdctl finds them by DNS. It uses flags and not variables, because commands
 // that etcdctl starts, as lock does, would inherit variables.
 func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
-	mc.Endpoints = cmdline.SplitList(etcdctlFlagValue(args, "endpoints"))
-	if len(mc.Endpoints) > 0 || etcdctlFlagValue(args, "discovery-srv") != "" || slices.Contains(args, "-d") {
+	given := parseEtcdctlFlags(args)
+	mc.Endpoints = cmdline.SplitList(given.value("endpoints"))
+	if len(mc.Endpoints) > 0 || given.value("discovery-srv") != "" {
 		return nil, nil
 	}
 	m, err := connect.FindInstalledMember()
@@ -230,7 +224,7 @@ func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
 	}
 	mc.Endpoints, mc.Remedy = []string{m.Endpoint}, m.Remedy()
 	flags := []string{"--endpoints=" + m.Endpoint}
-	if !connect.UsesTLS(m.Endpoint) || etcdctlFlagValue(args, "cacert")+etcdctlFlagValue(args, "cert")+etcdctlFlagValue(args, "insecure-skip-tls-verify") != "" {
+	if !connect.UsesTLS(m.Endpoint) || given.value("cacert", "cert", "insecure-skip-tls-verify") != "" {
 		return flags, nil
 	}
 	p, err := m.Credentials()
@@ -255,27 +249,4 @@ func installedMemberFlags(mc *connect.Client, args []string) ([]string, error) {
 
 func etcdctlVariable(flag string) string {
 	return "ETCDCTL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-}
-
-// etcdctlFlagValue returns the value of one of etcdctl's flags, from args or from its variable. The values of a
-// repeated flag are joined by commas.
-func etcdctlFlagValue(args []string, flag string) string {
-	var values []string
-	for i, word := range args {
-		if word == "--" {
-			break
-		}
-		name, value, hasValue := strings.Cut(word, "=")
-		switch {
-		case name != "--"+flag:
-		case hasValue:
-			values = append(values, value)
-		case i+1 < len(args):
-			values = append(values, args[i+1])
-		}
-	}
-	if len(values) > 0 {
-		return strings.Join(values, ",")
-	}
-	return os.Getenv(etcdctlVariable(flag))
 }

@@ -16,11 +16,18 @@ import (
 // etcdctlFlags is a parsed command line of etcdctl, for the v2 or the v3 API.
 type etcdctlFlags struct{ *pflag.FlagSet }
 
+// parseEtcdctlFlags returns the flags of a command line for the v3 API, up to its first error. etcdctl reports that.
+func parseEtcdctlFlags(args []string) etcdctlFlags {
+	cmd, rest, _ := etcdctlTree().Find(args)
+	_ = cmd.ParseFlags(rest)
+	return etcdctlFlags{cmd.Flags()}
+}
+
 // value returns the value of the first of these flags that is given, or else of the first of their variables.
 func (f etcdctlFlags) value(names ...string) string {
 	variable := ""
 	for _, name := range names {
-		if list, err := f.GetStringSlice(name); err == nil && len(list) > 0 {
+		if list, err := f.GetStringSlice(name); err == nil && f.Changed(name) {
 			return strings.Join(list, ",")
 		}
 		if f.Changed(name) {
@@ -34,6 +41,11 @@ func (f etcdctlFlags) value(names ...string) string {
 func (f etcdctlFlags) isOn(name string) bool {
 	on, _ := strconv.ParseBool(f.value(name))
 	return on
+}
+
+// hasTLS reports whether flags or variables may make etcdctl use TLS for an endpoint without a scheme.
+func (f etcdctlFlags) hasTLS() bool {
+	return f.value("cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify") != ""
 }
 
 // login returns USER:PASSWORD, or an empty string if the password is not given.

@@ -137,6 +137,17 @@ func TestFlagsOverrideInstalledMember(t *testing.T) {
 	}
 }
 
+// TestEtcdctlArgumentIsNoFlag checks that a value which looks like a flag does not lead away from the installed member.
+func TestEtcdctlArgumentIsNoFlag(t *testing.T) {
+	cleanEnv(t)
+	connect.InstalledConfigFile = writeFile(t, "config.yaml", "listen-client-urls: http://127.0.0.1:12379\n")
+
+	got, err := installedMemberFlags(new(connect.Client), []string{"put", "--", "key", "-d"})
+	if err != nil || len(got) != 1 || got[0] != "--endpoints=http://127.0.0.1:12379" {
+		t.Errorf("got %q, %v, want the endpoint of the installed member", got, err)
+	}
+}
+
 // TestBrokenInstalledConfig checks that the error says what to do if LIMPET_CONFIG_FILE names a broken
 // configuration. A file that this user may not read counts as missing.
 func TestBrokenInstalledConfig(t *testing.T) {

@@ -73,7 +73,7 @@ func warnOfAuthEnable(ctx context.Context, w io.Writer, args []string) {
 	if err != nil || cmd.CommandPath() != "etcdctl auth enable" || slices.Contains(rest, "--help") {
 		return
 	}
-	named := cmp.Or(etcdctlFlagValue(args, "endpoints"), os.Getenv("LIMPET_ENDPOINTS"))
+	named := cmp.Or(parseEtcdctlFlags(args).value("endpoints"), os.Getenv("LIMPET_ENDPOINTS"))
 	if named != "" && !strings.Contains(named, "127.0.0.1") && !strings.Contains(named, "localhost") {
 		return // it may be another cluster
 	}
