@@ -88,7 +88,7 @@ func readConfigRestore(c *cli.Context, result *restoreResult, written *undoLog) 
 // takeFlags sets the keys for the flags in given. Those that limpet restore has, too, count in both contexts.
 func (r *configRestore) takeFlags(c, given *cli.Context) (err error) {
 	if given.Args().Present() {
-		return errors.New("after --, limpet restore takes only flags of limpet server")
+		return errors.New("with --config-file, give SOURCE as --place; after --, give only flags of limpet server")
 	}
 	all := serverflags.Settings()
 	for _, f := range c.Command.Flags {

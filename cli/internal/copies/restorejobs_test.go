@@ -111,7 +111,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		{given{installed, newMember, types("yes")}, "restore --cluster paris", "from another installation"},
 
 		{nil, machineJob, "choose one with --cluster"},
-		{nil, berlinJob + "-- more", "takes only flags"},
+		{nil, berlinJob + "-- more", "give only flags"},
 		{nil, berlinJob + "--owner no-such-user", "--owner"},
 		{nil, berlinJob + "--member other", "has the settings of board"},
 		{nil, berlinJob + "--rev 99", "it has:"},
