@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -17,7 +16,6 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/lazy"
-	"limpet/internal/fileutil"
 	"limpet/internal/shell"
 	"limpet/migrate"
 	"limpet/server/datadir"
@@ -83,17 +81,8 @@ func (b *board) etcdStatus(ctx context.Context, url string) (status *clientv3.St
 // saveEtcd writes a snapshot of a member to a file. The import checks its hash.
 func (b *board) saveEtcd(ctx context.Context, url, file string) error {
 	return b.askEtcd(ctx, url, func(_ context.Context, client *clientv3.Client) error { // it may take long
-		resp, err := client.SnapshotWithVersion(ctx)
-		if err != nil {
-			return err
-		}
-		defer func() { _ = resp.Snapshot.Close() }()
-		out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-		if err != nil {
-			return err
-		}
-		_, err = io.Copy(fileutil.Paced(out), resp.Snapshot)
-		return errors.Join(err, out.Close())
+		_ = os.Remove(file) // an interrupted run may have left it; otherwise Fetch fails
+		return migrate.Fetch(ctx, client, file, nil)
 	})
 }
 
