@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,20 +14,24 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/change"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/encryption"
+	"limpet/internal/site"
 	"limpet/server"
+	"limpet/server/datadir"
+	"limpet/sqlstore"
 )
 
 // latestName is the argument that stands for the newest snapshot.
 const latestName = "latest"
 
 // latestRule explains in the help which snapshot that is.
-const latestRule = "latest is the newest snapshot. If the snapshots are from several members or have different\n" +
-	"names, latest is the one with the highest revision. In a bucket, it is the one uploaded last.\n" +
-	"The command prints which snapshot it uses. If a destination outside the data directory has\n" +
-	"snapshots of several clusters, a restore lists the clusters, and you must name a snapshot.\n"
+const latestRule = "latest is the newest snapshot. Of several members or names, it is the one with the highest\n" +
+	"revision, or in a bucket the one uploaded last. If that could mix up unrelated clusters, the\n" +
+	"command lists them, and you must name a snapshot.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
@@ -131,31 +136,58 @@ func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot,
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one
 // it is.
 func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
-	if err := checkOneCluster(c, from); err != nil {
+	isEmpty := map[string]bool{} // by file
+	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) {
+		revision, err := revisionOf(c, file)
+		isEmpty[file] = revision == sqlstore.Initial
+		return revision, err
+	})
+	if err != nil {
 		return "", err
 	}
-	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) { return revisionOf(c, file) })
-	if err == nil && note != "" {
+	if err := checkNoRival(c, from, s.Cluster, isEmpty); err != nil {
+		return "", err
+	}
+
+	if note != "" {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
 	}
-	return s.Name, err
+	return s.Name, nil
 }
 
-// checkOneCluster returns an error if a restore would have to choose between clusters. Those in its own data directory
-// have followed each other on this board.
-func checkOneCluster(c *cli.Context, from backup.Place) error {
-	own := filepath.Join(c.String("data-dir"), server.SnapshotsName)
-	if c.Command.Name != restoreName || filepath.Clean(from.String()) == own {
-		return nil
-	}
+// checkNoRival returns an error if latest could also mean a snapshot of another cluster than the chosen one.
+//
+// Revisions of unrelated clusters cannot be compared, and a snapshot does not record from which cluster its own was
+// restored. The identity of this machine's member does, and a restore from outside the data directory needs that
+// proof: the snapshots may be those of another site. Otherwise a cluster is also ruled out
+//
+//   - if its snapshots end before those of the chosen one begin, and the member is not in it;
+//   - if it is empty. A new installation takes a snapshot within minutes, maybe before its owner restores the old data.
+func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[string]bool) error {
 	all, err := from.List(c.Context)
-	newest := map[string]string{}
+	if err != nil {
+		return err
+	}
+	installed, _ := backupplace.InstalledConfig() // without it or its identity, there is no proof
+	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
+	own, _ := datadir.ReadIdentity(dataDir)
+	isOwnFolder := change.IsSameFile(from.String(), filepath.Join(dataDir, server.SnapshotsName))
+	needsProof := c.Command.Name == restoreName && !isOwnFolder
+
+	newest := map[string]string{} // by cluster
+	isRival := map[string]bool{}  // by series; its newest snapshot decides
 	for _, s := range all {
 		newest[s.Cluster] = s.Name + "  " + cmdline.TimeText(s.Created)
+		id := datadir.ParseID(s.Cluster)
+		isReplaced := datadir.ParseID(chosen) == own.Cluster() && site.Replaces(own.Site.Origin, site.ID(id))
+		isOther := id != 0 && s.Cluster != chosen && !isReplaced
+		isLater := newest[chosen] != "" || id == own.Cluster()
+		mayBeMeant := isLater && !isEmpty[s.Location]
+		isRival[s.Series] = isOther && (needsProof || mayBeMeant)
 	}
 	delete(newest, "") // names without a cluster ID
-	if err != nil || len(newest) < 2 {
-		return err
+	if len(newest) < 2 || !slices.Contains(slices.Collect(maps.Values(isRival)), true) {
+		return nil
 	}
 	return fmt.Errorf("%s has the snapshots of %d clusters; give a name instead of latest. The newest of each:\n  %s",
 		from, len(newest), strings.Join(slices.Sorted(maps.Values(newest)), "\n  "))
