@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -101,63 +100,35 @@ func exportKeys(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	var target *connect.Client
+	source, target := memberChoice{Client: mc, role: "source"}, memberChoice{role: "target"}
 	if c.String("to") != "" {
-		if target, err = connect.NewRemoteClient(c, "to", "to-"); err != nil {
+		if target.Client, err = connect.NewRemoteClient(c, "to", "to-"); err != nil {
 			return err
 		}
 	}
-	from, err := openClient(c.Context, mc)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = from.Close() }()
-	there, stop := mc.WhileConnected(c.Context, from, "the source, "+strings.Join(mc.Endpoints, ",")+",")
-	defer stop()
-	if target == nil {
-		err = writeKeys(there, c, from)
-	} else {
-		err = copyToEtcd(there, c, from, target)
-	}
+
+	err = source.use(c.Context, c, func(ctx context.Context, from *sourceMember) error {
+		_, _ = fmt.Fprintln(c.App.ErrWriter, "note: history, users, roles and keys of the v2 API are not exported")
+		if target.Client == nil {
+			return writeKeys(ctx, c, from.client)
+		}
+		return target.use(ctx, c, func(ctx context.Context, to *sourceMember) error {
+			return copyToEtcd(ctx, c, from.client, to.client)
+		})
+	})
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {
 		err = fmt.Errorf("%w; the user must be able to read all keys of --prefix, and write them at the target", err)
 	}
-	return connect.WithConnectionLoss(there, err)
+	return err
 }
 
-// openClient returns a client of a server that has answered a request. The answer may be that the user may not
-// read the key.
-func openClient(ctx context.Context, mc *connect.Client) (*clientv3.Client, error) {
-	client, err := mc.EtcdClient(mc.Endpoints...)
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
-	defer cancel()
-	_, err = client.Get(ctx, "limpet", clientv3.WithCountOnly())
-	if err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
-		return nil, errors.Join(mc.Explain(mc.Endpoints[0], fmt.Errorf("connect to %s: %w", strings.Join(mc.Endpoints, ","), err)), client.Close())
-	}
-	return client, nil
-}
-
-func copyToEtcd(ctx context.Context, c *cli.Context, from *clientv3.Client, target *connect.Client) error {
-	to, err := openClient(ctx, target)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = to.Close() }()
-	there, stop := target.WhileConnected(ctx, to, "the target, "+strings.Join(target.Endpoints, ",")+",")
-	defer stop()
+func copyToEtcd(ctx context.Context, c *cli.Context, from, to *clientv3.Client) error {
 	progress, done := showProgress(os.Stderr)
 	e := &migrate.Export{From: from, To: to, Prefix: c.String("prefix"), Force: c.Bool("force"), Progress: progress}
-	out, err := e.Run(there)
+	out, err := e.Run(ctx)
 	done()
 	if err != nil {
-		if context.Cause(ctx) != nil { // the source is lost, which the caller reports
-			return err
-		}
-		return connect.WithConnectionLoss(there, err)
+		return err
 	}
 	text := fmt.Sprintf("the target has %s of revision %d; %d written now, with %s\n"+
 		"both sides were compared and are the same: SHA-256 %s\n",

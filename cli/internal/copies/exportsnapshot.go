@@ -2,6 +2,7 @@ package copies
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -46,18 +47,17 @@ func exportEtcdSnapshot(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	member, err := findSourceMember(c.Context, mc)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = member.client.Close() }()
-	progress := printer.NewProgressLine("receiving")
-	t, err := backup.Take(c.Context, backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update})
-	progress.Clear()
-	if err != nil {
-		return mc.Explain(mc.Endpoints[0], explainSnapshotError(err))
-	}
-	return errors.Join(writeEtcdSnapshot(c, t.Path(), t.Contents, file), t.Drop())
+	source := memberChoice{Client: mc, role: "source", acceptsStale: true}
+	return source.use(c.Context, c, func(_ context.Context, member *sourceMember) error {
+		progress := printer.NewProgressLine("receiving")
+		taking := backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update}
+		t, err := backup.Take(c.Context, taking)
+		progress.Clear()
+		if err != nil {
+			return mc.Explain(member.endpoint, explainSnapshotError(err))
+		}
+		return errors.Join(writeEtcdSnapshot(c, t.Path(), t.Contents, file), t.Drop())
+	})
 }
 
 // explainSnapshotError adds what to do if the user may not take a snapshot.

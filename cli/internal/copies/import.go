@@ -279,32 +279,30 @@ func summaryText(s *migrate.Summary) string {
 
 // fetchSnapshot downloads a snapshot of a running etcd into folder, and opens it. If the server has no snapshots,
 // it lists its keys.
-func fetchSnapshot(c *cli.Context, mc *connect.Client, folder *importFolder) (migrate.Source, error) {
-	client, err := openClient(c.Context, mc)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = client.Close() }()
+func fetchSnapshot(c *cli.Context, mc *connect.Client, folder *importFolder) (src migrate.Source, _ error) {
 	progress, done := showProgress(os.Stderr)
 	defer done()
-	who := strings.Join(mc.Endpoints, ",")
-	there, stop := mc.WhileConnected(c.Context, client, who)
-	defer stop()
-	if lacksSnapshots(there, client) {
-		src, err := migrate.ListKeys(there, client, folder.snapshot(), progress)
-		return src, connect.WithConnectionLoss(there, err)
-	}
-	if err := folder.checkSpace(estimateSnapshotSize(c.Context, client, mc)); err != nil {
-		return nil, err
-	}
-	if err := connect.WithConnectionLoss(there, migrate.Fetch(there, client, folder.snapshot(), progress)); err != nil {
+	source := memberChoice{Client: mc, role: "source"}
+	err := source.use(c.Context, c, func(ctx context.Context, member *sourceMember) (err error) {
+		if lacksSnapshots(ctx, member.client) {
+			src, err = migrate.ListKeys(ctx, member.client, folder.snapshot(), progress)
+			return err
+		}
+		if err := folder.checkSpace(member.status.GetDbSize()); err != nil {
+			return err
+		}
+		err = migrate.Fetch(ctx, member.client, folder.snapshot(), progress)
 		if connect.IsUnavailable(err) {
-			err = fmt.Errorf("%s %w: %w", who, connect.ErrConnectionLost, err)
+			return fmt.Errorf("%s %w: %w", member.endpoint, connect.ErrConnectionLost, err)
 		}
-		if errors.Is(err, connect.ErrConnectionLost) {
-			err = fmt.Errorf("%w; nothing was imported: run the command again when the etcd answers", err)
-		}
-		return nil, explainSnapshotError(err)
+		return err
+	})
+
+	if errors.Is(err, connect.ErrConnectionLost) {
+		return nil, fmt.Errorf("%w; nothing was imported: run the command again when the etcd answers", err)
+	}
+	if err != nil || src != nil {
+		return src, explainSnapshotError(err)
 	}
 	return migrate.OpenEtcd(folder.snapshot())
 }
@@ -319,17 +317,6 @@ func lacksSnapshots(ctx context.Context, client *clientv3.Client) bool {
 	}
 	answer := status.Convert(err)
 	return answer.Code() == codes.Unimplemented || strings.Contains(answer.Message(), "not supported")
-}
-
-// estimateSnapshotSize returns about how many bytes a snapshot of the server has, or 0 if that is not known.
-func estimateSnapshotSize(ctx context.Context, client *clientv3.Client, mc *connect.Client) int64 {
-	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
-	defer cancel()
-	st, err := client.Status(ctx, mc.Endpoints[0])
-	if err != nil {
-		return 0
-	}
-	return st.DbSize
 }
 
 // showProgress returns a function that shows on the terminal f how far a step is. If f is not a terminal, it

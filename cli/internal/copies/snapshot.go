@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
@@ -60,10 +59,9 @@ func saveCommand() *cli.Command {
 		publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
-		Description: "Takes the snapshot from the first endpoint that answers. It is written to FILE, or under a\n" +
-			"generated name to a directory or bucket. The command verifies the whole snapshot before it\n" +
-			"renames the temporary file. If the command fails, it leaves no new file, and changes no\n" +
-			"existing file.\n\n" +
+		Description: "Uses the first endpoint that is up to date, or else warns. The snapshot is written to FILE, or\n" +
+			"under a generated name to a directory or bucket, once all of it is verified. If the command\n" +
+			"fails, it leaves no new file, and changes no existing file.\n\n" +
 			"If the member has a --backup-public-key, the snapshot is encrypted with that key. It is not\n" +
 			"encrypted if it is saved in the data directory, or as a FILE on the same disk as the data\n" +
 			"directory.\n\n" +
@@ -112,61 +110,12 @@ func saveCommand() *cli.Command {
 	}
 }
 
-// sourceMember is the member from which a snapshot is taken.
-type sourceMember struct {
-	client        *clientv3.Client
-	name          string // or its ID, if the name is not known
-	clusterID     uint64
-	databaseBytes int64  // about the size of its database
-	publicKey     string // its --backup-public-key
-}
-
-// findSourceMember returns the first member that answers.
-func findSourceMember(ctx context.Context, mc *connect.Client) (*sourceMember, error) {
-	var errs []error
-	for _, ep := range mc.Endpoints {
-		member, err := askSourceMember(ctx, mc, ep)
-		if err == nil {
-			return member, nil
-		}
-		if !errors.As(err, new(*connect.NotListeningError)) { // its text has the endpoint
-			err = fmt.Errorf("%s: %w", ep, mc.Explain(ep, err))
-		}
-		errs = append(errs, err)
-	}
-	return nil, errors.Join(errs...)
-}
-
-func askSourceMember(ctx context.Context, mc *connect.Client, endpoint string) (*sourceMember, error) {
-	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
-	defer cancel()
-	client, err := mc.EtcdClient(endpoint)
-	if err != nil {
-		return nil, err
-	}
-	st, publicKey, err := askStatusAndKey(ctx, client)
-	if err != nil {
-		return nil, errors.Join(err, client.Close())
-	}
-	source := &sourceMember{client, fmt.Sprintf("%x", st.Header.MemberId), st.Header.ClusterId, st.DbSize, publicKey}
-	list, err := client.MemberList(ctx, clientv3.WithSerializable()) // also works without a leader
-	if err != nil {
-		return source, nil // with the ID as name
-	}
-	for _, member := range list.Members {
-		if member.ID == st.Header.MemberId && member.Name != "" {
-			source.name = member.Name
-		}
-	}
-	return source, nil
-}
-
 // snapshotSource returns a source that streams a snapshot of the member. It fails if no data arrives for the
 // time of patience. Before its last bytes, the member finishes a check of its whole database, and sends nothing. So
 // near the end, each MB adds a second.
 func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source {
 	return func(ctx context.Context, size func(int64) error, w io.Writer) error {
-		if err := size(member.databaseBytes); err != nil {
+		if err := size(member.status.DbSize); err != nil {
 			return err
 		}
 		ctx, cancel := context.WithCancelCause(ctx)
@@ -184,8 +133,8 @@ func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source
 			stalled.Stop() // a slow disk of this machine is not the member's silence
 			received += int64(len(p))
 			limit := patience
-			if received > member.databaseBytes/10*9 {
-				limit += time.Duration(member.databaseBytes/1e6) * time.Second
+			if received > member.status.DbSize/10*9 {
+				limit += time.Duration(member.status.DbSize/1e6) * time.Second
 			}
 			defer stalled.Reset(limit)
 			return w.Write(p)
@@ -211,27 +160,25 @@ type savedSnapshot struct {
 
 // saveSnapshot takes a snapshot and stores it in a place, or in a file if to is nil.
 func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file string) error {
-	member, err := findSourceMember(c.Context, mc)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = member.client.Close() }()
-	d, inFolder := to.(backup.Dir)
-	switch {
-	case to == nil:
-		return member.save(c, mc, nil, file, filepath.Dir(file))
-	case !inFolder:
-		return member.save(c, mc, to, "", cmdline.TempDir(c))
-	}
-	if err := d.Create(); err != nil {
-		return err
-	}
-	return backup.WriteIn(d.Path, func() error { return member.save(c, mc, d, "", d.Path) })
+	source := memberChoice{Client: mc, role: "source", acceptsStale: true}
+	return source.use(c.Context, c, func(_ context.Context, member *sourceMember) error {
+		d, inFolder := to.(backup.Dir)
+		switch {
+		case to == nil:
+			return member.save(c, mc, nil, file, filepath.Dir(file))
+		case !inFolder:
+			return member.save(c, mc, to, "", cmdline.TempDir(c))
+		}
+		if err := d.Create(); err != nil {
+			return err
+		}
+		return backup.WriteIn(d.Path, func() error { return member.save(c, mc, d, "", d.Path) })
+	})
 }
 
 // save does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
 func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.Place, file, spool string) error {
-	series := backup.Series(c.String("snapshot-name"), member.name, member.clusterID)
+	series := backup.Series(c.String("snapshot-name"), member.name, member.status.GetHeader().GetClusterId())
 	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
 		removeLeftovers(c, to, series)
 	}
@@ -244,7 +191,7 @@ func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.P
 	t, err := takeEncrypted(c, taking, key)
 	progress.Clear()
 	if err != nil {
-		return mc.Explain(mc.Endpoints[0], err)
+		return mc.Explain(member.endpoint, err)
 	}
 	out := savedSnapshot{Contents: t.Contents}
 	if to == nil {

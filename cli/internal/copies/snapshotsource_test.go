@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/internal/wait"
@@ -49,7 +50,10 @@ func TestSnapshotTimeout(t *testing.T) {
 		"the member hangs at the end":   {member: pausingMember{beforePart: last, pause: time.Hour}, fails: true},
 	} {
 		testtime.Simulate(t, func(t *testing.T) {
-			member := &sourceMember{client: &clientv3.Client{Maintenance: c.member}, databaseBytes: snapshotParts * 1e6}
+			member := &sourceMember{
+				client: &clientv3.Client{Maintenance: c.member},
+				status: &pb.StatusResponse{DbSize: snapshotParts * 1e6},
+			}
 			disk := writerFunc(func(p []byte) (int, error) {
 				time.Sleep(c.eachWrite)
 				return len(p), nil
