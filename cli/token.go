@@ -86,7 +86,7 @@ func rotateCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "rotate",
 		Usage: "replace the token of a running cluster",
-		Description: "Run the command on one member, as the user that limpet runs as. The members send each other a\n" +
+		Description: "Run the command on one member, as root or as limpet's user. The members send each other a\n" +
 			"new token, and start to use it when all members have received it. They trust the old token\n" +
 			"until you run the command with --finish. Before that, give the new token (limpet token show)\n" +
 			"and the new CA certificate (limpet cert ca) to everything that uses the old token or CA. The\n" +

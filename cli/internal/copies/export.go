@@ -34,11 +34,10 @@ import (
 func ExportCommand() *cli.Command {
 	return &cli.Command{
 		Name: "export", Usage: "copy the data to an etcd, or into a file", ArgsUsage: "[FILE]",
-		Description: "There are three ways to export.\n\n" +
+		Description: "There are three ways to export. None of them copies keys of the v2 API.\n\n" +
 			"--format etcd-snapshot writes a snapshot that etcdutl can restore for etcd 3.6 or later. It\n" +
 			"contains all keys with their revisions and history, leases, users and roles. So clients that\n" +
-			"remember revisions, like the components of Kubernetes, can continue. Keys of the v2 API are\n" +
-			"not exported.\n\n" +
+			"remember revisions, like the components of Kubernetes, can continue.\n\n" +
 			"    limpet export --format etcd-snapshot --out etcd.db\n" +
 			"    limpet export --format etcd-snapshot --snapshot backup.db --out etcd.db\n" +
 			"    etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd\n\n" +

@@ -73,8 +73,8 @@ func importEtcdCommand(version string) *cli.Command {
 		Usage:     "import a snapshot, the file of a stopped member, or a running etcd or kine",
 		ArgsUsage: "[SNAPSHOT.DB]",
 		Description: "From a running etcd, the command imports all data as of one moment: keys with their history,\n" +
-			"leases, users and roles. Later changes are not imported. If authentication is enabled, only\n" +
-			"root may do this.\n\n" +
+			"leases, users and roles. It uses the first endpoint that is up to date. If authentication is\n" +
+			"enabled, only root may do this.\n\n" +
 			"    limpet import etcd --data-dir /var/lib/limpet --endpoints https://10.0.0.1:2379 --cacert ca.crt --cert c.crt --key c.key\n" +
 			"    etcdctl snapshot save snapshot.db; limpet import etcd --data-dir /var/lib/limpet snapshot.db\n\n" +
 			"From a stopped member, import the file member/snap/db in its data directory. The\n" +
@@ -113,12 +113,12 @@ func importFlags() []cli.Flag {
 		serverFlag("data-dir", "data directory to create; must be empty or not exist"),
 		&cli.StringFlag{Name: "name", Usage: "name of the new member (default: the machine's name)"},
 		serverFlag("wal-dir", "directory for the raft log, as for limpet server"),
-		serverFlag("token", "the new cluster's secret (default: a new one)"),
+		serverFlag("token", "the new cluster's secret (default: set at the first start)"),
 		serverFlag("token-file", "file that holds the token"),
 		&cli.GenericFlag{
 			Name: "quota-backend-bytes", Value: new(cmdline.Amount),
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
-			Usage:   "quota of the new member; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
+			Usage:   "quota that the data must fit; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
 		},
 		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the old cluster that the new one replaces, " +
 			"as limpet backup list shows it"},

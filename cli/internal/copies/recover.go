@@ -43,7 +43,7 @@ func RecoverCommand(version string) *cli.Command {
 			serverFlag("peer-key-file", "key of --peer-cert-file"),
 			serverFlag("peer-trusted-ca-file", "PEM file with the CA certificates that verify the members"),
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
-			&cli.BoolFlag{Name: "dry-run", Usage: "only compare the surviving members, and change nothing"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only compare the surviving members; limpet stops meanwhile"},
 			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has newer data"},
 			&cli.BoolFlag{Name: "yes-i-lost-quorum", Usage: "do not ask"},
 			printer.OutputFlag(),

@@ -27,9 +27,8 @@ func SnapshotCommand(version string) *cli.Command {
 		Name:  "snapshot",
 		Usage: "save all data to a file or bucket, check snapshots, and restore them",
 		Description: "Members take snapshots automatically; see --snapshot-schedule of limpet server. A snapshot\n" +
-			"has the format of etcdctl snapshot save: the database, followed by its hash. It has all\n" +
-			"keys, users and leases, but not the token. Keep the token elsewhere, and keep snapshots\n" +
-			"where only you can read them.",
+			"is the database, followed by its hash; etcd cannot read it. It has all keys, users and leases,\n" +
+			"but not the token. Keep the token elsewhere, and keep snapshots where only you can read them.",
 		Subcommands: cmdline.AllCancelOnSignal(
 			saveCommand(), snapshotStatusCommand(), restoreCommand(version), snapshotListCommand(), snapshotDeleteCommand(), snapshotPruneCommand(),
 		),
@@ -41,7 +40,7 @@ const onDemandName = "on-demand"
 
 func dirFlag() cli.Flag {
 	return &cli.StringFlag{Name: "place", Aliases: []string{"dir"},
-		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: snapshots in --data-dir)",
+		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: in --data-dir, or the member's)",
 		EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
 }
 
@@ -54,9 +53,8 @@ const saveName = "save"
 func saveCommand() *cli.Command {
 	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("prefix of the snapshot's name in a "+
 		"directory or bucket"),
-		&cli.BoolFlag{Name: "compress", Usage: "compress the snapshot with zstd, if that saves space; " +
-			"etcdctl cannot read a compressed snapshot"}, cmdline.TempFlag(),
-		publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
+		&cli.BoolFlag{Name: "compress", Usage: "compress the snapshot with zstd, if that saves space"},
+		cmdline.TempFlag(), publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
 		Description: "Uses the first endpoint that is up to date, or else warns. The snapshot is written to FILE, or\n" +
