@@ -118,7 +118,7 @@ func importFlags() []cli.Flag {
 		&cli.GenericFlag{
 			Name: "quota-backend-bytes", Value: new(cmdline.Amount),
 			EnvVars: serverflags.EnvVars("quota-backend-bytes"),
-			Usage:   "quota that the data must fit; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
+			Usage:   "quota the data must fit; -1 imports all history", DefaultText: "the installed member's, or 2GiB",
 		},
 		&cli.StringFlag{Name: "replaces", Usage: "`ID` of the old cluster that the new one replaces, " +
 			"as limpet backup list shows it"},

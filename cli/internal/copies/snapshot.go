@@ -57,8 +57,8 @@ func saveCommand() *cli.Command {
 		cmdline.TempFlag(), publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
 		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
-		Description: "Uses the first endpoint that is up to date, or else warns. The snapshot is written to FILE, or\n" +
-			"under a generated name to a directory or bucket, once all of it is verified. If the command\n" +
+		Description: "Uses the first endpoint that is up to date, or else warns. The snapshot is written to FILE,\n" +
+			"or under a generated name to a directory or bucket, once all of it is verified. If the command\n" +
 			"fails, it leaves no new file, and changes no existing file.\n\n" +
 			"If the member has a --backup-public-key, the snapshot is encrypted with that key. It is not\n" +
 			"encrypted if it is saved in the data directory, or as a FILE on the same disk as the data\n" +
