@@ -58,7 +58,7 @@ func gatewayStartCommand() *cli.Command {
 			&cli.StringFlag{Name: "listen-addr", Usage: "host:port to listen on for clients", Value: "127.0.0.1:23790"},
 			&cli.StringSliceFlag{Name: "endpoints", Usage: "client addresses of members, as host:port or URLs; comma-separated (default: " + gatewayEndpoint + ")"},
 			&cli.StringFlag{Name: "discovery-srv", Usage: "domain whose DNS records name the members; " +
-				"if it has no such records, --endpoints is used"},
+				"without such records, given --endpoints are used"},
 			&cli.StringFlag{Name: "discovery-srv-name", Usage: "suffix of the SRV record names: _etcd-client-ssl-NAME"},
 			&cli.BoolFlag{Name: "insecure-discovery",
 				Usage: "also use discovered members that have no TLS, or no certificate for the domain"},

@@ -178,5 +178,6 @@ func (p Credentials) TLSConfig(system bool) (*tls.Config, error) {
 
 // DataDirFlag returns the flag for the data directory of a member on this machine.
 func DataDirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "data-dir", Usage: "data directory of a member on this machine", Value: server.DefaultConfig().Name + ".limpet", EnvVars: serverflags.EnvVars("data-dir")}
+	return &cli.StringFlag{Name: "data-dir", Usage: "data directory; an installed member's replaces the default",
+		Value: server.DefaultConfig().Name + ".limpet", EnvVars: serverflags.EnvVars("data-dir")}
 }

@@ -27,7 +27,7 @@ func DiffCommand() *cli.Command {
 		ArgsUsage: "FROM TO [PREFIX]",
 		Description: "FROM and TO are revisions, TIMEs, or now. Each key is marked + (added), - (removed) or\n" +
 			"~ (changed), with the size of its value. With --values, the command\n" +
-			"also prints the lines that differ, if both values are text. It indents JSON, decodes\n" +
+			"also prints the lines that differ, if both values are text. Text output indents JSON, decodes\n" +
 			"Kubernetes objects, and hides the values of Secrets. Keys that were written again with the\n" +
 			"same value count as changed.\n\n" +
 			"    limpet diff 4711 now\n" +

@@ -31,7 +31,7 @@ func UndeleteCommand() *cli.Command {
 			"all that a command has changed, use limpet revert. To take all data back, use limpet restore.\n\n" +
 			"Writes the value that KEY had at revision REV. If KEY was deleted at REV, it writes\n" +
 			"the value from just before. Without @REV, it uses the newest deletion in history. This\n" +
-			"is an ordinary put, with a new revision. It does nothing if the key exists. With\n" +
+			"is an ordinary put, with a new revision. It fails if the key exists. With\n" +
 			"--force, it replaces the current value, unless the key changes while the command runs. The\n" +
 			"lease is not restored, so the key does not expire.\n\n" +
 			"    limpet undelete config/region\n" +

@@ -26,6 +26,9 @@ var intendedDifferences = map[string]string{
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 
+	"latest with unrelated clusters":   "it chose by revision, which could be that of an earlier installation",
+	"a copy from the first of several": "it could be the data of a member without a leader, or with the alarm CORRUPT",
+
 	"limpet etcdctl with LIMPET_USER":  "it ignored the variable, and with client certificates ran as root",
 	"GET /v2/keys/DIR":                 "a user with the right to that one key got the values below it",
 	"a damaged second revocation list": "it was ignored, so revoked certificates were admitted",

@@ -29,7 +29,7 @@ func ServiceCommand(ofMember, ofWitness PathReader) *cli.Command {
 			"With backup-include, you need two more units: files-unit as limpet-backup-files.service, and\n" +
 			"files-timer as limpet-backup-files.timer.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "name", Usage: "name of the service", Value: "limpet"},
+			&cli.StringFlag{Name: "name", Usage: "service name; limpet-witness with --witness", Value: "limpet"},
 			&cli.StringFlag{Name: "bin", Usage: "absolute path of the program", Value: "/usr/local/bin/limpet"},
 			&cli.StringFlag{Name: "config-file", Usage: "its configuration file (default: /etc/NAME/config.yaml)"},
 			&cli.StringFlag{Name: "user", Usage: "user that runs the service", Value: "limpet"},

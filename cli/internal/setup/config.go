@@ -48,7 +48,7 @@ func ConfigCommand() *cli.Command {
 				"token-file names, or into a file next to the configuration file. Only the owner can read the\n" +
 				"token file. The URL of --notify-url is stored in the same way. For an installed member, the\n" +
 				"service's unit and timer are updated, and a new --data-dir moves the data. --restart is\n" +
-				"refused if it would stop the cluster. Without flags, the command only checks the file.\n\n" +
+				"refused if it would stop the cluster. Without settings, the command only checks the file.\n\n" +
 				"    limpet config set --restart --quota-backend-bytes 4294967296\n" +
 				"    limpet config set --restart --data-dir /srv/ssd/limpet\n" +
 				"    limpet config set --restart --notify-url -      (asks for the URL, which is a secret)\n" +

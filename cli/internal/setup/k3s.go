@@ -29,8 +29,8 @@ func K3sCommand() *cli.Command {
 		Name:  "k3s-config",
 		Usage: "generate the k3s settings for using limpet, and the certificates for TLS",
 		Description: "Prints lines for /etc/rancher/k3s/config.yaml. With --out, it writes them to a file,\n" +
-			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. Without --force, it refuses if k3s\n" +
-			"has data that limpet lacks. limpet k3s setup also migrates data and enables mutual TLS.\n\n" +
+			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. If k3s has data that limpet lacks,\n" +
+			"only --force writes there. limpet k3s setup also migrates data and enables mutual TLS.\n\n" +
 			"For a TLS endpoint, it always writes three files into the --certs directory, even\n" +
 			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It does not write these\n" +
 			"files if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
@@ -43,8 +43,8 @@ func K3sCommand() *cli.Command {
 			"The command warns if k3s could not use the installed member with these settings, and if\n" +
 			"the local k3s may be too old for a Unix socket.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "endpoint", Usage: "comma-separated client URLs: " +
-				"http, https, unix or unixs", Value: "http://127.0.0.1:2379"},
+			&cli.StringFlag{Name: "endpoint", Usage: "comma-separated http, https, unix or unixs URLs; " +
+				"an installed member's replaces the default", Value: "http://127.0.0.1:2379"},
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "certs", Usage: "directory for the certificate files", Value: k3sCertsFolder},
 			&cli.StringFlag{Name: "cn", Usage: "common name of the certificate; if authentication is enabled, this is the user", Value: "k3s"},
