@@ -30,8 +30,8 @@ const latestName = "latest"
 
 // latestRule explains in the help which snapshot that is.
 const latestRule = "latest is the newest snapshot. Of several members or names, it is the one with the highest\n" +
-	"revision, or in a bucket the one uploaded last. If that could mix up unrelated clusters, the\n" +
-	"command lists them, and you must name a snapshot.\n"
+	"revision, or in a bucket the one uploaded last. If that could mix up unrelated clusters, a\n" +
+	"restore lists them, and you must name a snapshot.\n"
 
 // withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
@@ -165,9 +165,10 @@ func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
 //   - if it is empty. A new installation takes a snapshot within minutes, maybe before its owner restores the old data.
 func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[string]bool) error {
 	all, err := from.List(c.Context)
-	if err != nil {
+	if err != nil || c.Command.Name == "status" { // which only reads, and prints its choice
 		return err
 	}
+
 	installed, _ := backupplace.InstalledConfig() // without it or its identity, there is no proof
 	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
 	own, _ := datadir.ReadIdentity(dataDir)

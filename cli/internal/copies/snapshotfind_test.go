@@ -59,10 +59,10 @@ func TestLatestAfterAReinstallation(t *testing.T) {
 			restore := []string{"snapshot", "restore", "--data-dir", dir, "latest"}
 
 			if c.want == refused {
-				for _, args := range [][]string{status, restore, {"restore", "--data-dir", dir, "latest"}} {
+				for _, args := range [][]string{restore, {"restore", "--data-dir", dir, "latest"}} {
 					wantRefusal(t, "give a name instead of latest. The newest of each:\n", args...)
 				}
-				mustRun(t, "snapshot", "status", "--data-dir", dir, names[second])
+				mustRun(t, status...) // it only reads
 				return
 			}
 			wantOutput(t, names[c.want]+`\nhash +right`, status...)
@@ -81,9 +81,12 @@ func TestLatestOfARestoredCluster(t *testing.T) {
 	mustRun(t, "snapshot", "restore", "--data-dir", dir, "--place", place, "latest")
 	restored := saveAt(t, dir, place, 1, 1600000000)
 
-	status := []string{"snapshot", "status", "--data-dir", dir, "--place", place, "latest"}
-	wantOutput(t, restored+`\nhash +right`, status...)
+	wantOutput(t, restored+`\nhash +right`, "snapshot", "status", "--data-dir", dir, "--place", place, "latest")
+
+	// The directory has a member, so a restore is refused after it has chosen a snapshot.
+	restore := []string{"snapshot", "restore", "--data-dir", dir, "--place", place, "latest"}
+	wantRefusal(t, "there is a member in", restore...)
 
 	saveAt(t, newDataDir(t), place, 1, 1700000100)
-	wantRefusal(t, "of 3 clusters", status...)
+	wantRefusal(t, "of 3 clusters", restore...)
 }
