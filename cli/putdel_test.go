@@ -21,7 +21,7 @@ func TestPutAndDel(t *testing.T) {
 	}{
 		{args: []string{"put", "a/1", "x"}, want: "wrote a/1 at revision 2\n"},
 		{args: []string{"put", "a/2", "-o", "json"}, input: "\x00\xff\n", want: "{\n  \"revision\": 3\n}\n"},
-		{args: []string{"get", "a/2"}, want: "\x00\xff\n\n"},
+		{args: []string{"get", "a/2"}, want: "\x00\xff\n"},
 		{args: []string{"put", "b\x1b", ""}, input: "not read", want: "wrote x'621b' at revision 4\n"},
 		{args: []string{"put", "a", "--", "-5"}, want: "wrote a at revision 5\n"},
 		{args: []string{"put", "a"}, fails: "standard input is empty"},

@@ -5,10 +5,10 @@ import (
 	"encoding/base64"
 	"errors"
 	"strconv"
-	"unicode"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"limpet/internal/shell"
 )
 
 const (
@@ -72,7 +72,7 @@ func (d *decoder) guess(v wireValue, depth int) any {
 	}
 	// Bytes can be valid both as text and as a message. Text wins unless it starts with a line feed, which is also
 	// the tag of a string in field 1.
-	text := isText(v.bytes)
+	text := shell.IsText(v.bytes)
 	if (!text || bytes.HasPrefix(v.bytes, []byte("\n"))) && depth < maxGuessDepth && isMessage(v.bytes) {
 		object := map[string]any{}
 		d.reserve(objectBytes, depth)
@@ -83,11 +83,6 @@ func (d *decoder) guess(v wireValue, depth int) any {
 		return string(v.bytes)
 	}
 	return base64.StdEncoding.EncodeToString(v.bytes)
-}
-
-func isText(b []byte) bool {
-	isBinary := func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\r' && r != '\t' }
-	return !bytes.ContainsFunc(b, isBinary) && utf8.Valid(b)
 }
 
 func isMessage(b []byte) bool {

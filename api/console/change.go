@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 	"limpet/sqlstore"
 )
@@ -254,9 +255,9 @@ func (q *request) save(form *change) (*page, error) {
 // encodeForForm returns a value in an encoding in which a browser sends back exactly that value.
 func encodeForForm(value []byte) (text, encoding string) {
 	switch text = string(value); {
-	case isText(text) && !strings.Contains(text, "\r"):
+	case shell.IsText(value) && !strings.Contains(text, "\r"):
 		return text, encodingLF
-	case isText(text) && !strings.ContainsAny(strings.ReplaceAll(text, "\r\n", ""), "\r\n"):
+	case shell.IsText(value) && !strings.ContainsAny(strings.ReplaceAll(text, "\r\n", ""), "\r\n"):
 		return text, encodingCRLF
 	}
 	var b strings.Builder

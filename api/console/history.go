@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"limpet/internal/jsonyaml"
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 	"limpet/linediff"
 	"limpet/sqlstore"
@@ -84,7 +85,8 @@ func compare(key string, before, after []byte, o viewOptions) (*difference, erro
 	d := &difference{Secret: a.Secret || b.Secret, Masked: a.Masked || b.Masked}
 	oldFormat, newFormat := a.format(""), b.format("")
 	if oldFormat != newFormat && a.raw != "" && b.raw != "" {
-		if oldFormat, newFormat = formatHex, formatHex; isText(a.raw) && isText(b.raw) {
+		oldFormat, newFormat = formatHex, formatHex
+		if shell.IsText([]byte(a.raw)) && shell.IsText([]byte(b.raw)) {
 			oldFormat, newFormat = formatText, formatText
 		}
 	}

@@ -98,11 +98,6 @@ func visibleText(s string) string {
 	})
 }
 
-// isText reports whether a value is best shown as text.
-func isText(value string) bool {
-	return utf8.ValidString(value) && !strings.ContainsFunc(value, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) })
-}
-
 // countText returns a number with its digits in groups of three.
 func countText(n int64) string {
 	if n < 1000 {

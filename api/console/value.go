@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"limpet/internal/jsonyaml"
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 )
 
@@ -48,7 +49,7 @@ type viewOptions struct{ Reveal, Managed bool }
 
 func newValue(key string, raw []byte, o viewOptions) *value {
 	v := &value{Object: kubeobject.Read(raw), raw: string(raw), json: raw, Formats: []string{formatText, formatHex}}
-	if !isText(v.raw) {
+	if !shell.IsText(raw) {
 		slices.Reverse(v.Formats)
 	}
 	v.Secret = kubeobject.IsSecret(key, raw)

@@ -9,13 +9,13 @@ import (
 	"io"
 	"os"
 	"time"
-	"unicode"
 
 	"github.com/urfave/cli/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/cli/printer"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 )
 
@@ -29,8 +29,8 @@ func GetCommand() *cli.Command {
 			"followed by its value on the next line. JSON output has one object per line. The\n" +
 			"command fails if KEY does not exist.\n\n" +
 			"On a terminal, Kubernetes objects are decoded, and the values of Secrets are hidden. In a\n" +
-			"pipe, the command prints the stored bytes. --output yaml prints a manifest for kubectl apply,\n" +
-			"including the values of Secrets.\n\n" +
+			"pipe, it prints the stored bytes, and adds a newline only to text or with --prefix.\n" +
+			"--output yaml prints a manifest for kubectl apply, including the values of Secrets.\n\n" +
 			"    limpet get config/region\n" +
 			"    limpet get config/region --at 10m\n" +
 			"    limpet get config/ --prefix --rev 4711 --output json\n" +
@@ -109,15 +109,9 @@ func isTerminal(w io.Writer) bool {
 // escapingWriter writes the characters that a terminal would obey as in JSON. Each write must have whole characters.
 type escapingWriter struct{ w *bufio.Writer }
 
-func (e escapingWriter) Write(text []byte) (_ int, err error) {
-	for _, r := range string(text) {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' {
-			_, err = fmt.Fprintf(e.w, `\u%04x`, r)
-		} else {
-			_, err = e.w.WriteRune(r)
-		}
-	}
-	return len(text), err // a bufio.Writer repeats its first error
+func (e escapingWriter) Write(text []byte) (int, error) {
+	_, err := e.w.WriteString(shell.Escape(string(text)))
+	return len(text), err
 }
 
 // manifestPrinter prints objects of Kubernetes for kubectl apply.
@@ -193,6 +187,10 @@ func (p *keyPrinter) print(kv *mvccpb.KeyValue) (err error) {
 			return printLines(p.w, "", text)
 		}
 	}
-	_, err = fmt.Fprintf(p.w, "%s\n", kv.Value)
+	format := "%s"
+	if p.showKeys || p.decodes || printer.IsText(kv.Value) {
+		format += "\n" // scripts expect it after text; it would damage a binary value
+	}
+	_, err = fmt.Fprintf(p.w, format, kv.Value)
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/printer"
 	"limpet/internal/plural"
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 )
 
@@ -255,7 +256,7 @@ func (p *changePrinter) printValue(value []byte) error {
 	if printer.IsText(value) {
 		text = strings.ReplaceAll(strings.TrimRight(string(value), "\n"), "\n", "\n    ")
 	}
-	_, err := fmt.Fprintf(p.w, "    %s\n", strings.ReplaceAll(text, "\r", `\r`))
+	_, err := fmt.Fprintf(p.w, "    %s\n", shell.Escape(strings.ReplaceAll(text, "\r", `\r`)))
 	return err
 }
 

@@ -70,7 +70,7 @@ func TestSecretInJSONIsHidden(t *testing.T) {
 func TestGetDecodesOnlyForTerminal(t *testing.T) {
 	kv := &mvccpb.KeyValue{Value: storedData("ConfigMap", "eu")}
 	for decodes, want := range map[bool]string{
-		false: string(kv.Value) + "\n",
+		false: string(kv.Value),
 		true:  "apiVersion: v1\ndata:\n  k: eu\nkind: ConfigMap\nmetadata:\n  name: web\n",
 	} {
 		var out strings.Builder
@@ -78,6 +78,46 @@ func TestGetDecodesOnlyForTerminal(t *testing.T) {
 		if err := p.print(kv); err != nil || out.String() != want {
 			t.Errorf("got %q, %v, want %q", &out, err, want)
 		}
+	}
+}
+
+// TestCommandsAgreeOnText checks that each command takes a value for text, or none does.
+func TestCommandsAgreeOnText(t *testing.T) {
+	for value, isText := range map[string]bool{
+		"eu": true, "5\u00a0km": true, "👩\u200d💻": true, "東京\u3000駅": true, "\ufeffa": true,
+		"a\x00": false, "\x89PNG": false, "\x1b[2J": false, "M\xfcller": false,
+	} {
+		kv := &mvccpb.KeyValue{Key: []byte("k"), Value: []byte(value)}
+		var diff, history, get, list strings.Builder
+		err := errors.Join(
+			(&diffPrinter{w: &diff, showValues: true}).print(difference{'+', nil, kv}),
+			(&changePrinter{w: &history, showValues: true}).print(&keyhistory.Change{Version: 1, Value: kv.Value}),
+			(&keyPrinter{w: &get}).print(kv),
+			(&keyPrinter{w: &list, showKeys: true}).print(kv))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		printed := map[string]string{"diff": diff.String(), "history": history.String(), "sql": sqlCell(kv.Value)}
+		for command, out := range printed {
+			if strings.Contains(out, value) != isText {
+				t.Errorf("%s prints %q for %q", command, out, value)
+			}
+		}
+		if added, ok := strings.CutPrefix(get.String(), value); !ok || added != map[bool]string{true: "\n"}[isText] {
+			t.Errorf("get prints %q for %q", &get, value)
+		}
+		if list.String() != "k\n"+value+"\n" {
+			t.Errorf("get --prefix prints %q for %q", &list, value)
+		}
+	}
+}
+
+func TestHistoryDoesNotReorderText(t *testing.T) {
+	var out strings.Builder
+	err := (&changePrinter{w: &out}).printValue([]byte("a\u202eb\r\nc"))
+	if want := "    a\\u202eb\\r\n    c\n"; err != nil || out.String() != want {
+		t.Errorf("got %q and %v, want %q", &out, err, want)
 	}
 }
 

@@ -5,21 +5,19 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"limpet/internal/shell"
 )
 
-// IsText reports whether b can be printed on a terminal: valid UTF-8 without control characters, except tabs
-// and line ends.
-func IsText(b []byte) bool {
-	isControl := func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' && r != '\r' }
-	return utf8.Valid(b) && !strings.ContainsFunc(string(b), isControl)
-}
+// IsText reports whether b is valid UTF-8 without control characters, except tabs and line ends.
+func IsText(b []byte) bool { return shell.IsText(b) }
 
 // OneLine returns b in one line: text with \n for line ends, and other bytes in hex as in SQL.
 func OneLine(b []byte) string {
 	if !IsText(b) {
 		return fmt.Sprintf("x'%x'", b)
 	}
-	return strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(string(b))
+	return shell.Escape(strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(string(b)))
 }
 
 // Printable returns text from elsewhere in one line, without characters that could move a terminal's cursor.

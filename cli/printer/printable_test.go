@@ -3,7 +3,10 @@ package printer
 import "testing"
 
 func TestOneLine(t *testing.T) {
-	for in, want := range map[string]string{"a/b": "a/b", "ä €": "ä €", "a\nb\t": `a\nb\t`, "\x00\xff": "x'00ff'", "\x1b[2J": "x'1b5b324a'", "": "", "\u202e": "x'e280ae'"} {
+	for in, want := range map[string]string{
+		"a/b": "a/b", "ä €": "ä €", "a\nb\t": `a\nb\t`, "\x00\xff": "x'00ff'", "\x1b[2J": "x'1b5b324a'", "": "",
+		"5\u00a0km": "5\u00a0km", "a\u202eb": `a\u202eb`,
+	} {
 		if got := OneLine([]byte(in)); got != want {
 			t.Errorf("%q: got %s, want %s", in, got, want)
 		}

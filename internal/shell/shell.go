@@ -89,15 +89,3 @@ func Quoted(text string) string {
 	}
 	return word + "'"
 }
-
-// Filter replaces the characters that a terminal would obey, except tabs and line ends. Names and messages of other
-// machines may have them.
-func Filter(text string) string {
-	return strings.Map(func(r rune) rune {
-		isObeyed := unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
-		if isObeyed && r != '\n' && r != '\t' {
-			return utf8.RuneError
-		}
-		return r
-	}, text)
-}

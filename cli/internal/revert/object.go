@@ -10,12 +10,11 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"limpet/cli/internal/lazy"
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 )
 
@@ -197,12 +196,7 @@ func (r Roots) isBinaryObject(at path, value []byte) bool {
 	}
 	_, isBuiltIn := builtIn()[at.resource]
 	isResource := isBuiltIn || at.definitionKey() != ""
-	return isResource && slices.Contains(r, at.root) && isBinary(value)
-}
-
-func isBinary(value []byte) bool {
-	isControl := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
-	return !utf8.Valid(value) || bytes.ContainsFunc(value, isControl)
+	return isResource && slices.Contains(r, at.root) && !shell.IsText(value)
 }
 
 func (v *version) isObject() bool { return v != nil && v.object != noObject }

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"limpet/internal/shell"
 	"limpet/kubeobject"
 )
 
@@ -74,7 +75,7 @@ func (f *rootFinder) find(ctx context.Context, key string, states ...State) erro
 			if ignoreDenial(err) != nil {
 				return err
 			}
-			if kubeobject.IsStored(kv.GetValue()) || isBinary(kv.GetValue()) {
+			if kubeobject.IsStored(kv.GetValue()) || !shell.IsText(kv.GetValue()) {
 				*f.roots = append(slices.Clip(*f.roots), dir)
 				return nil
 			}
