@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -21,9 +22,9 @@ import (
 
 	"limpet/internal/fileutil"
 	"limpet/internal/localnet"
+	"limpet/internal/pemfile"
 	"limpet/internal/proxyenv"
 	"limpet/internal/wait"
-	"limpet/textfile"
 )
 
 // S3 has the settings of a bucket in a store with the S3 protocol. The zero value means no bucket.
@@ -175,18 +176,11 @@ func (o S3) address() (endpoint string, secure bool, err error) {
 
 // tls returns the settings for checking the store's certificate.
 func (o S3) tls() (*tls.Config, error) {
-	cfg := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: o.SkipVerify} // --s3-skip-ssl-verify
-	if o.CAFile == "" {
-		return cfg, nil
-	}
-	data, err := textfile.Read(o.CAFile)
+	cas, err := pemfile.ReadCAs(o.CAFile, slog.Default())
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint-ca: %w", err)
 	}
-	if cfg.RootCAs = x509.NewCertPool(); !cfg.RootCAs.AppendCertsFromPEM(data) {
-		return nil, fmt.Errorf("--s3-endpoint-ca: %s contains no PEM certificate", o.CAFile)
-	}
-	return cfg, nil
+	return &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: cas.Pool, InsecureSkipVerify: o.SkipVerify}, nil
 }
 
 // Close closes idle connections.

@@ -3,12 +3,11 @@ package certs
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
+	"limpet/internal/pemfile"
 	"limpet/textfile"
 )
 
@@ -44,16 +43,23 @@ func readCRLs(file string) (revocations, error) {
 	return revoked, nil
 }
 
-const (
-	pemBegin = "-----BEGIN "
-	padding  = " \t\r\n\x00" // may follow a list
-)
+// padding may follow a list.
+const padding = " \t\r\n\x00"
 
-// parseCRLs parses one or more lists that were joined, as by cat. They must all be DER, or all be PEM.
-func parseCRLs(data []byte) (_ revocations, err error) {
-	if bytes.Contains(data, []byte(pemBegin)) {
-		if data, err = joinCRLBlocks(string(data)); err != nil {
-			return nil, err
+// parseCRLs parses one or more lists that were joined, as by cat. They must all be DER, or all be PEM. Damage is an
+// error, since a list that is ignored would admit revoked certificates.
+func parseCRLs(data []byte) (revocations, error) {
+	if bytes.Contains(data, []byte(pemfile.Begin)) {
+		blocks, damage := pemfile.Decode(data)
+		if damage != nil {
+			return nil, errors.New(damage[0])
+		}
+
+		data = nil
+		for _, block := range blocks {
+			if strings.Contains(block.Type, "CRL") || strings.Contains(block.Type, "REVOCATION") {
+				data = append(data, block.Bytes...)
+			}
 		}
 	}
 
@@ -74,28 +80,4 @@ func parseCRLs(data []byte) (_ revocations, err error) {
 		}
 	}
 	return revoked, nil
-}
-
-// joinCRLBlocks returns the content of the PEM blocks that are revocation lists. It decodes each block by itself,
-// because pem.Decode skips a damaged one without an error.
-func joinCRLBlocks(text string) (der []byte, err error) {
-	isComment := func(line string) bool { return strings.HasPrefix(line, "#") }
-	text = strings.Join(slices.DeleteFunc(strings.Split(text, "\n"), isComment), "\n")
-
-	blocks := strings.Split(text, pemBegin)[1:]
-	hasBinary := strings.ContainsAny(strings.TrimRight(text, padding), "\x00\x02") // as each list in DER or UTF-16
-	if hasBinary || strings.Count(text, "-----END ") != len(blocks) {
-		return nil, errors.New("each list must be a whole PEM block; openssl crl converts DER")
-	}
-
-	for i, encoded := range blocks {
-		block, _ := pem.Decode([]byte(pemBegin + encoded))
-		if block == nil {
-			return nil, fmt.Errorf("PEM block %d is damaged", i+1)
-		}
-		if strings.Contains(block.Type, "CRL") || strings.Contains(block.Type, "REVOCATION") {
-			der = append(der, block.Bytes...)
-		}
-	}
-	return der, nil
 }

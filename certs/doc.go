@@ -8,6 +8,7 @@
 //     is logged once.
 //   - Between members, both sides present a certificate, and it must be valid for servers and for clients.
 //   - A revocation list may also be PEM.
+//   - A block of another PEM file that cannot be used is logged, if the file also has a usable one.
 //
 // The package does not depend on flags, tokens or listeners.
 package certs

@@ -41,7 +41,7 @@ func (g *Guard) VisitExpiries(visit func(Expiry)) {
 	if w := g.trustedCAs; w != nil {
 		// A file may keep CAs that are no longer used. The issuers of the own certificates count, or else all CAs.
 		// One valid CA among them is enough.
-		all := w.get().certs
+		all := w.get().Certs
 		issuers := slices.DeleteFunc(slices.Clone(all), func(ca *x509.Certificate) bool {
 			return !slices.ContainsFunc(own, func(c *x509.Certificate) bool { return c.CheckSignatureFrom(ca) == nil })
 		})
@@ -65,7 +65,7 @@ func (g *Guard) needsChain(leaf *x509.Certificate, chain []*x509.Certificate, fi
 		return false
 	}
 	options := x509.VerifyOptions{
-		Roots: g.trustedCAs.get().pool, Intermediates: x509.NewCertPool(),
+		Roots: g.trustedCAs.get().Pool, Intermediates: x509.NewCertPool(),
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}
 	for _, c := range chain {

@@ -11,6 +11,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"limpet/internal/pemfile"
 )
 
 var (
@@ -49,7 +51,7 @@ type Guard struct {
 	cfg        Config
 	serverCert *watchedFiles[*tls.Certificate] // nil: Config.Issued
 	clientCert *watchedFiles[*tls.Certificate]
-	trustedCAs *watchedFiles[*bundle] // nil: Config.Authority, or the CAs of the system
+	trustedCAs *watchedFiles[pemfile.CAs] // nil: Config.Authority, or the CAs of the system
 	revoked    *watchedFiles[revocations]
 }
 
@@ -67,7 +69,7 @@ func Open(cfg Config) (*Guard, error) {
 		g.clientCert, errs[1] = g.watchPair(f.CallerCert, f.CallerKey)
 	}
 	if f.TrustedCA != "" {
-		read := func() (*bundle, error) { return readBundle(f.TrustedCA) }
+		read := func() (pemfile.CAs, error) { return pemfile.ReadCAs(f.TrustedCA, cfg.Logger) }
 		g.trustedCAs, errs[2] = watchFiles(cfg.Logger, read, f.TrustedCA)
 	}
 	if f.CRL != "" {
@@ -92,7 +94,7 @@ func (g *Guard) Reread() error {
 // watchPair reads a certificate and its key, and again when they change.
 func (g *Guard) watchPair(cert, key string) (*watchedFiles[*tls.Certificate], error) {
 	return watchFiles(g.cfg.Logger, func() (*tls.Certificate, error) {
-		pair, err := ReadPair(cert, key)
+		pair, err := pemfile.ReadPair(cert, key, g.cfg.Logger)
 		if err == nil && g.cfg.Members && !allowsBothUsages(pair.Leaf) {
 			return nil, fmt.Errorf("%s: %w", cert, errMemberUsages)
 		}
@@ -169,7 +171,7 @@ func (g *Guard) tlsConfig(pair *tls.Certificate) *tls.Config {
 func (g *Guard) roots(browser bool) *x509.CertPool {
 	switch {
 	case g.trustedCAs != nil:
-		return g.trustedCAs.get().pool
+		return g.trustedCAs.get().Pool
 	case g.cfg.Authority != nil:
 		return g.cfg.Authority(browser)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"limpet/certs/certtest"
+	"limpet/internal/pemfile"
 )
 
 // testLog is a log whose text a test can search.
@@ -394,7 +395,7 @@ func TestOpenRefuses(t *testing.T) {
 		want string
 	}{
 		{"no file", Config{Files: Files{Cert: junk + "?", Key: junk}}, "no such file"},
-		{"no certificate", Config{Files: Files{Cert: junk, Key: good.KeyFile}}, "are not a certificate and its key"},
+		{"no certificate", Config{Files: Files{Cert: junk, Key: good.KeyFile}}, "holds no certificate in PEM"},
 		{"another's key", Config{Files: Files{Cert: good.CertFile, Key: client.KeyFile}}, "are not a certificate and its key"},
 		{"no authority", Config{Files: Files{Cert: good.CertFile, Key: good.KeyFile, TrustedCA: junk}}, "holds no certificate in PEM"},
 		{"no list", Config{Files: Files{Cert: good.CertFile, Key: good.KeyFile, CRL: junk}}, "not a revocation list"},
@@ -424,7 +425,7 @@ func TestByteOrderMark(t *testing.T) {
 	if _, err := ReadPair(pair.CertFile, pair.KeyFile); err != nil {
 		t.Error(err)
 	}
-	if _, err := readBundle(ca.File); err != nil {
+	if _, err := pemfile.ReadCAs(ca.File, slog.Default()); err != nil {
 		t.Error(err)
 	}
 }

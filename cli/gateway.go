@@ -2,12 +2,10 @@ package cli
 
 import (
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"os/signal"
 	"slices"
 	"strconv"
@@ -20,6 +18,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/logging"
 	"limpet/cli/tcpproxy"
+	"limpet/internal/pemfile"
 	"limpet/systemd"
 )
 
@@ -141,16 +140,13 @@ func gatewayEndpoints(ctx context.Context, c *cli.Context, log *logging.Logger) 
 }
 
 func discoverEndpoints(ctx context.Context, c *cli.Context, log *logging.Logger) ([]tcpproxy.Endpoint, error) {
-	d := tcpproxy.Discovery{Domain: c.String("discovery-srv"), Name: c.String("discovery-srv-name"), Insecure: c.Bool("insecure-discovery")}
-	if file := c.String("trusted-ca-file"); file != "" {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("--trusted-ca-file: %w", err)
-		}
-		if d.Roots = x509.NewCertPool(); !d.Roots.AppendCertsFromPEM(text) {
-			return nil, fmt.Errorf("--trusted-ca-file: %s holds no certificate in PEM", file)
-		}
+	cas, err := pemfile.ReadCAs(c.String("trusted-ca-file"), log.Logger)
+	if err != nil {
+		return nil, fmt.Errorf("--trusted-ca-file: %w", err)
 	}
+
+	d := tcpproxy.Discovery{Domain: c.String("discovery-srv"), Name: c.String("discovery-srv-name"), Insecure: c.Bool("insecure-discovery")}
+	d.Roots = cas.Pool
 	found, err := d.Find(ctx, log.Logger)
 	if err != nil && !d.Insecure {
 		err = fmt.Errorf("%w; with --insecure-discovery, endpoints are not checked", err)

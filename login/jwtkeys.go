@@ -2,14 +2,17 @@ package login
 
 import (
 	"crypto"
+	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
 
 	"limpet/auth"
+	"limpet/internal/pemfile"
 	"limpet/textfile"
 )
 
@@ -56,79 +59,60 @@ func LoadJWTKeys(options string) (*JWTKeys, error) {
 
 // loadKeys sets signKey and verifyKey from the files public and private. One of the names may be empty.
 func (j *JWTKeys) loadKeys(public, private string) error {
-	pub, err := readKey(public)
-	if err != nil {
-		return err
-	}
-	priv, err := readKey(private)
-	if err != nil {
-		return err
-	}
-	if pub == nil && priv == nil {
+	if public == "" && private == "" {
 		return errors.New("neither pub-key nor priv-key is given")
 	}
-	if _, ok := j.method.(*jwt.SigningMethodHMAC); ok {
-		if priv == nil {
-			return errors.New("this sign-method uses one key to sign and to verify: give it as priv-key")
+
+	parsePublic, parsePrivate := keyParser(jwt.ParseRSAPublicKeyFromPEM), keyParser(jwt.ParseRSAPrivateKeyFromPEM)
+	switch j.method.(type) {
+	case *jwt.SigningMethodHMAC:
+		return j.loadSecret(private)
+	case *jwt.SigningMethodECDSA:
+		parsePublic, parsePrivate = keyParser(jwt.ParseECPublicKeyFromPEM), keyParser(jwt.ParseECPrivateKeyFromPEM)
+	case *jwt.SigningMethodEd25519:
+		parsePublic, parsePrivate = keyParser(jwt.ParseEdPublicKeyFromPEM), keyParser(jwt.ParseEdPrivateKeyFromPEM)
+	}
+
+	if public != "" {
+		keys, err := pemfile.Read(public, "public key for this sign-method", slog.Default(), parsePublic)
+		if err != nil {
+			return err
 		}
-		j.signKey, j.verifyKey = priv, priv
+		j.verifyKey = keys[0]
+	}
+	if private == "" {
 		return nil
 	}
-	if pub != nil {
-		if j.verifyKey, err = parsePublicKey(j.method, pub); err != nil {
-			return fmt.Errorf("%s is not a public key for this sign-method: %w", public, err)
-		}
-	}
-	if priv == nil {
-		return nil
-	}
-	key, err := parsePrivateKey(j.method, priv)
+
+	keys, err := pemfile.Read(private, "private key for this sign-method", slog.Default(), parsePrivate)
 	if err != nil {
-		return fmt.Errorf("%s is not a private key for this sign-method",
-			private) // without err, which may contain the key
+		return err
 	}
-	derived := key.Public().(interface{ Equal(crypto.PublicKey) bool })
-	if pub != nil && !derived.Equal(j.verifyKey) {
+	derived := keys[0].(crypto.Signer).Public().(interface{ Equal(crypto.PublicKey) bool })
+	if public != "" && !derived.Equal(j.verifyKey) {
 		return errors.New("pub-key and priv-key do not belong together")
 	}
-	j.signKey, j.verifyKey = key, derived
+	j.signKey, j.verifyKey = keys[0], derived
 	return nil
 }
 
-// readKey returns the content of a key file, or nil if file is empty.
-func readKey(file string) ([]byte, error) {
+// loadSecret sets the one key of HMAC. As in etcd, it is the whole file, with its line end.
+func (j *JWTKeys) loadSecret(file string) error {
 	if file == "" {
-		return nil, nil
+		return errors.New("this sign-method uses one key to sign and to verify: give it as priv-key")
 	}
-	data, err := textfile.Read(file)
-	if err == nil && len(data) == 0 {
-		return nil, fmt.Errorf("%s is empty: with an empty key, anyone could forge tokens", file)
+
+	secret, err := textfile.Read(file)
+	if err == nil && len(secret) == 0 {
+		return fmt.Errorf("%s is empty: with an empty key, anyone could forge tokens", file)
 	}
-	return data, err
+	j.signKey, j.verifyKey = secret, secret
+	return err
 }
 
-func parsePublicKey(method jwt.SigningMethod, pem []byte) (any, error) {
-	switch method.(type) {
-	case *jwt.SigningMethodECDSA:
-		return jwt.ParseECPublicKeyFromPEM(pem)
-	case *jwt.SigningMethodEd25519:
-		return jwt.ParseEdPublicKeyFromPEM(pem)
-	}
-	return jwt.ParseRSAPublicKeyFromPEM(pem)
-}
-
-func parsePrivateKey(method jwt.SigningMethod, pem []byte) (crypto.Signer, error) {
-	switch method.(type) {
-	case *jwt.SigningMethodECDSA:
-		return jwt.ParseECPrivateKeyFromPEM(pem)
-	case *jwt.SigningMethodEd25519:
-		key, err := jwt.ParseEdPrivateKeyFromPEM(pem)
-		if err != nil {
-			return nil, err
-		}
-		return key.(crypto.Signer), nil
-	}
-	return jwt.ParseRSAPrivateKeyFromPEM(pem)
+// keyParser adapts a parser of the library to pemfile.Read.
+func keyParser[T any](parse func([]byte) (T, error)) func(*pem.Block) (any, error) {
+	return func(block *pem.Block) (any, error) { return parse(pem.EncodeToMemory(block)) }
 }
 
 // Sign returns a token for a user whose password was correct at that revision of the rules. Without a

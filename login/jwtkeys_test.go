@@ -79,7 +79,8 @@ func TestJWT(t *testing.T) {
 		}
 		_, other := writeKeyPair(t, edKey)
 		if method != "EdDSA" {
-			if _, err := LoadJWTKeys("sign-method=" + method + ",priv-key=" + other); err == nil || strings.Contains(err.Error(), "PRIVATE") {
+			_, err := LoadJWTKeys("sign-method=" + method + ",priv-key=" + other)
+			if err == nil || !strings.HasSuffix(err.Error(), "is not a valid private key for this sign-method") {
 				t.Errorf("%s: a key of another kind: got %v, want an error without the key", method, err)
 			}
 		}
@@ -128,5 +129,31 @@ func TestJWTClaims(t *testing.T) {
 		if c != tc.want || (err == nil) != (tc.want.User != "") {
 			t.Errorf("%s: got %+v, %v; want %+v", name, c, err, tc.want)
 		}
+	}
+}
+
+// TestKeyOfEcparam has the file that openssl ecparam -genkey writes: the curve comes before the key.
+func TestKeyOfEcparam(t *testing.T) {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	der, err := x509.MarshalECPrivateKey(key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pub, priv := writeKeyPair(t, key)
+	text := "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n" +
+		string(pem.EncodeToMemory(&pem.Block{Type: "EC PRIVATE KEY", Bytes: der}))
+	if err := os.WriteFile(priv, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	token, err := openJWT(t, "sign-method=ES256", "priv-key="+priv).Sign("anna", 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c, err := openJWT(t, "sign-method=ES256", "pub-key="+pub).Caller(token); err != nil || c.User != "anna" {
+		t.Errorf("got %+v and %v, want anna", c, err)
 	}
 }

@@ -3,7 +3,6 @@ package settings
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"net"
@@ -16,7 +15,9 @@ import (
 	"sync"
 
 	"limpet/certs"
+	"limpet/internal/pemfile"
 	"limpet/server/clientport"
+	"limpet/textfile"
 	"limpet/trust"
 )
 
@@ -219,10 +220,11 @@ func (c *Start) ChoosePeerTLS(self uint64, acceptsAnybody bool) (PeerTLS, error)
 
 // FirstCertificate returns the first certificate in PEM, or nil.
 func FirstCertificate(data []byte) *x509.Certificate {
-	block, _ := pem.Decode(data)
-	if block == nil {
-		return nil
+	blocks, _ := pemfile.Decode(textfile.Decode(data)) // the member warns of damage
+	for _, block := range blocks {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			return cert
+		}
 	}
-	cert, _ := x509.ParseCertificate(block.Bytes) // nil if it is invalid
-	return cert
+	return nil
 }
