@@ -135,7 +135,7 @@ func (k *keyChain) fromSettings(*credentials.CredContext) (credentials.Value, er
 // fromAWSFile returns the keys of a profile. Without them it returns an error only if the user has named the file
 // or the profile: a service may have no home folder.
 func (k *keyChain) fromAWSFile(cc *credentials.CredContext) (credentials.Value, error) {
-	keys, err := k.aws.GetWithContext(cc)
+	keys, err := k.awsProfile().GetWithContext(cc)
 	name := "--s3-credentials-file"
 	if k.opts.CredentialsFile == "" {
 		name = "AWS's credentials file"
