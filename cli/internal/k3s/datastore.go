@@ -3,9 +3,9 @@ package k3s
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path"
 	"path/filepath"
@@ -16,6 +16,7 @@ import (
 
 	"limpet/certs"
 	"limpet/cli/internal/lazy"
+	"limpet/internal/pemfile"
 	"limpet/textfile"
 )
 
@@ -94,7 +95,11 @@ func readSettings(withOwnFile bool) Datastore {
 	}
 	d.Endpoint, d.file = d.Value("datastore-endpoint"), d.lookUp("datastore-endpoint").file
 	d.CA, d.Cert, d.Key = d.Value("datastore-cafile"), d.Value("datastore-certfile"), d.Value("datastore-keyfile")
-	d.dataDir = filepath.Join("/", cmp.Or(d.Value("data-dir"), "/var/lib/rancher/k3s")) // a service starts in /
+
+	// k3s replaces these words anywhere in the path (pkg/datadir). A service starts in /.
+	home := cmp.Or(d.service.variable("HOME"), rootHome)
+	resolve := strings.NewReplacer("$HOME", home, "${HOME}", home, "~", home).Replace
+	d.dataDir = filepath.Join("/", resolve(cmp.Or(d.Value("data-dir"), "/var/lib/rancher/k3s")))
 	return d
 }
 
@@ -102,7 +107,7 @@ func readSettings(withOwnFile bool) Datastore {
 func (d *Datastore) merge(file string, data []byte) {
 	d.files = append(d.files, file)
 	d.ForLimpet = d.ForLimpet || filepath.Base(file) == ownFileName
-	var document yaml.Node // not a map, since k3s accepts a key twice
+	var document yaml.Node // not a map, since k3s accepts a key twice; like k3s, this reads only the first document
 	if err := yaml.Unmarshal(data, &document); err != nil {
 		d.invalid = fmt.Errorf("%s: %w", file, err)
 		return
@@ -115,15 +120,16 @@ func (d *Datastore) merge(file string, data []byte) {
 		name, appends := strings.CutSuffix(pairs[i].Value, "+")
 		name = cmp.Or(shortFlags[name], name)
 		var values []string
-		if pairs[i+1].Decode(&values) != nil || len(values) == 0 {
+		_ = pairs[i+1].Decode(&values) // it keeps the items of a list that are text
+		if len(values) == 0 && pairs[i+1].Kind != yaml.SequenceNode {
 			values = []string{""}
-			_ = pairs[i+1].Decode(&values[0]) // a map counts as an empty value
+			_ = pairs[i+1].Decode(&values[0]) // no flag takes a map
 		}
 		if !appends {
 			delete(d.values, name)
 		}
 		for _, value := range values {
-			d.values[name] = append(d.values[name], setting{name, value, file})
+			d.values[name] = append(d.values[name], setting{name, strings.TrimSpace(value), file})
 		}
 	}
 }
@@ -191,17 +197,12 @@ func (d Datastore) ownEtcd() string {
 
 // tlsConfig returns the TLS settings that k3s makes of its files.
 func (d Datastore) tlsConfig() (*tls.Config, error) {
-	cfg := new(tls.Config)
-	if d.CA != "" {
-		data, err := textfile.Read(d.CA)
-		if err != nil {
-			return nil, fmt.Errorf("datastore-cafile: %w", err)
-		}
-		cfg.RootCAs = x509.NewCertPool()
-		if !cfg.RootCAs.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("datastore-cafile: %s contains no PEM certificate", d.CA)
-		}
+	cas, err := pemfile.ReadCAs(d.CA, slog.Default())
+	if err != nil {
+		return nil, fmt.Errorf("datastore-cafile: %w", err)
 	}
+
+	cfg := &tls.Config{RootCAs: cas.Pool}
 	if d.Cert == "" && d.Key == "" {
 		return cfg, nil
 	}

@@ -1,6 +1,7 @@
 package k3s
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -29,9 +30,9 @@ func KeepVariables() (file string, err error) {
 	old, err := os.ReadFile(file)
 	added := ""
 	text, _ := textfile.Read(overwritten) // it is optional
-	for _, found := range assignment().FindAllStringSubmatch(string(text), -1) {
-		line := export + found[1] + "=" + found[2] + "\n"
-		isInLine := found[1] == "K3S_TOKEN" || strings.Contains(found[2], InstallTokenFile)
+	for _, found := range variableLine().FindAllStringSubmatch(string(text), -1) {
+		line := cmp.Or(export, found[1]) + found[2] + "=" + found[3] + found[4] + "\n"
+		isInLine := found[2] == "K3S_TOKEN" || strings.Contains(line, InstallTokenFile)
 		if !isInLine && !strings.Contains(string(old), "\n"+line) {
 			added += line
 		}

@@ -105,6 +105,7 @@ func TestHealth(t *testing.T) {
 }
 
 func TestK3sDoesNotUseTheMember(t *testing.T) {
+	const agent = "[Service]\nExecStart=k3s agent -d ROOT"
 	onSQLite := files{unitFile: start + "-d ROOT", "/server/db/state.db": "rows"}
 	for name, c := range map[string]struct {
 		files  files
@@ -115,7 +116,7 @@ func TestK3sDoesNotUseTheMember(t *testing.T) {
 		"limpet is for others": {onSQLite, false, "note k3s-elsewhere"},
 		"it has never started": {files{unitFile: start + "-d ROOT"}, true, "warning k3s-elsewhere"},
 		"uninstalled":          {files{defaultConfigFile: "d: ROOT"}, true, "warning k3s-not-installed"},
-		"an agent":             {files{unitFile: "ExecStart=k3s agent -d ROOT", "/server/db/state.db": "a"}, true, ""},
+		"an agent":             {files{unitFile: agent, "/server/db/state.db": "a"}, true, ""},
 	} {
 		m, got := Member{Config: &server.Config{K3s: c.forK3s}, ExpectsK3s: c.forK3s}, ""
 		list, _ := machine(t, c.files).Findings(t.Context(), m, State{Runs: true})

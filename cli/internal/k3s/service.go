@@ -21,6 +21,9 @@ var unitFolders = []string{
 	"/lib/systemd/system",
 }
 
+// rootHome is the home directory of root for systemd, whatever /etc/passwd says.
+const rootHome = "/root"
+
 // service describes how systemd or OpenRC starts k3s. The zero value means that there is no such service.
 type service struct {
 	file     string // it has the command line
@@ -114,7 +117,13 @@ var (
 	wordVariable  = lazy.Regexp(`^\$\w+$`)
 	innerVariable = lazy.Regexp(`\$\{\w+\}`)
 	commentLine   = lazy.Regexp(`(?m)^[ \t]*[#;].*\n?`)
-	assignment    = lazy.Regexp(`(?m)^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=((?:\\\r?\n|.)*)\n?`)
+	assignment    = lazy.Regexp(`(?m)^[ \t]*(\w+)[ \t]*=((?:\\\r?\n|.)*)`)
+	// notService matches the parts of a unit in which systemd ignores the settings of a service.
+	notService = lazy.Regexp(`(?ms)(\A|^[ \t]*\[(Unit|Install|X-.*?)\]).*?(^[ \t]*\[Service\]|\z)`)
+	// variableLine matches NAME=VALUE in a file of variables. Quotes count only at the start of the value, and may span
+	// lines. The groups are "export", the name, the quoted start, and the rest.
+	variableLine = lazy.Regexp(`(?ms)^[ \t]*(export\s+)?(\w+)[ \t]*=((?:[ \t]*(?:` + quoted + `))*)((?:\\.|[^\n])*)`)
+	escapedChar  = lazy.Regexp(`\\(?:\n|(.))`)
 )
 
 // readUnit returns the command line (systemd.service(5)). Files of variables win over Environment (systemd.exec(5)).
@@ -124,11 +133,11 @@ func (s *service) readUnit(root, name string) (args []string) {
 	host, _ := os.Hostname() // without it, no Node matches
 	shortHost, _, _ := strings.Cut(host, ".")
 	specifiers := strings.NewReplacer(
-		"%N", name, "%p", name, "%n", name+".service", "%H", host, "%l", shortHost, "%%", "%")
+		"%N", name, "%p", name, "%n", name+".service", "%H", host, "%l", shortHost, "%h", rootHome, "%%", "%")
 	for _, file := range unitFiles(root, name) {
 		s.unit = cmp.Or(s.unit, file)
 		data, _ := textfile.Read(file) // only root may read some of them
-		options := commentLine().ReplaceAllString(string(data), "")
+		options := notService().ReplaceAllString(commentLine().ReplaceAllString(string(data), ""), "")
 		for _, option := range assignment().FindAllStringSubmatch(options, -1) {
 			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
 			switch {
@@ -136,6 +145,10 @@ func (s *service) readUnit(root, name string) (args []string) {
 				s.file, command = file, strings.TrimLeft(value, "-+!")
 			case strings.HasPrefix(key, "Exec"):
 				s.programs = append(s.programs, programOf(splitWords(strings.TrimLeft(value, "-+!"))))
+			case key == "User" && s.variable("HOME") == "": // only then systemd sets it; k3s needs root
+				s.assign(file, []string{"HOME=" + rootHome})
+			case key == "Environment" && value == "":
+				maps.DeleteFunc(s.env, func(name string, _ setting) bool { return name != "HOME" })
 			case key == "Environment":
 				s.assign(file, splitWords(specifiers.Replace(value)))
 			case key == "EnvironmentFile" && value == "":
@@ -195,11 +208,19 @@ func (s *service) readScript(root, name string) []string {
 	return slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, ">") || arg == "2>&1" })
 }
 
+// readVariables reads the files of variables as systemd does (EnvironmentFile in systemd.exec(5)), or else as sh does.
+// For systemd, a value has no comment, keeps its inner spaces and quotes, and does not count after "export".
 func (s *service) readVariables(root string) {
 	for _, file := range s.envFiles {
 		data, _ := textfile.Read(root + file) // each is optional
-		for _, found := range assignment().FindAllStringSubmatch(string(data), -1) {
-			s.assign(root+file, []string{found[1] + "=" + strings.Join(splitWords(found[2]), " ")})
+		for _, found := range variableLine().FindAllStringSubmatch(string(data), -1) {
+			export, name, start, rest := found[1], found[2], found[3], strings.TrimSpace(found[4])
+			if s.unit == "" {
+				s.assign(root+file, splitWords(found[0]))
+			} else if export == "" {
+				value := strings.Join(splitWords(start), "") + escapedChar().ReplaceAllString(rest, "$1")
+				s.env[name] = setting{name, value, root + file}
+			}
 		}
 	}
 }
@@ -212,11 +233,11 @@ func (s *service) assign(file string, words []string) {
 	}
 }
 
-const wordPartPattern = `(?s)'[^']*'|"(?:\\.|[^"\\])*"|\\.`
+const quoted = `(?s)'[^']*'|"(?:\\.|[^"\\])*"`
 
 var (
-	wordPart = lazy.Regexp(wordPartPattern)
-	word     = lazy.Regexp(`(?s)#[^\n]*|(?:` + wordPartPattern + `|\S)+`)
+	wordPart = lazy.Regexp(quoted + `|\\.`)
+	word     = lazy.Regexp(`(?s)#[^\n]*|(?:` + quoted + `|\\.|\S)+`)
 	escape   = lazy.Regexp("\\\\([\"\\\\$`])")
 )
 
