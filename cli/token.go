@@ -17,7 +17,6 @@ import (
 	"limpet/internal/shell"
 	"limpet/internal/wait"
 	"limpet/server"
-	"limpet/textfile"
 	"limpet/trust"
 )
 
@@ -75,11 +74,11 @@ func installedToken(err error) (trust.Token, error) {
 	if findErr != nil || m == nil || m.Config.TokenFile == "" {
 		return trust.Token{}, err
 	}
-	text, readErr := textfile.Read(m.Config.TokenFile)
+	text, readErr := server.ReadTokenFile(m.Config.TokenFile)
 	if readErr != nil {
 		return trust.Token{}, err
 	}
-	return trust.ParseToken(strings.TrimSpace(string(text)))
+	return trust.ParseToken(text)
 }
 
 func rotateCommand() *cli.Command {

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -14,7 +13,7 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/setup"
 	"limpet/cluster"
-	"limpet/textfile"
+	"limpet/server"
 	"limpet/trust"
 	"limpet/witness"
 )
@@ -75,15 +74,11 @@ func inviteToken(c *cli.Context) (trust.Token, error) {
 	if !c.IsSet("token-file") {
 		return localToken(c)
 	}
-	if isToken(c.String("token-file")) {
-		return trust.Token{}, errors.New("--token-file expects a file name, but got a token")
-	}
-	text, err := textfile.Read(c.String("token-file"))
+	text, err := server.ReadTokenFile(c.String("token-file"))
 	if err != nil {
 		return trust.Token{}, err
 	}
-	inUse, _, _ := strings.Cut(strings.TrimSpace(string(text)), "\n")
-	return trust.ParseToken(inUse)
+	return trust.ParseToken(text)
 }
 
 // boardAddresses asks the member on this machine for the peer addresses of all boards.
