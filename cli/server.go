@@ -76,6 +76,7 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	}
 	defer log.Close()
 	redirectGRPCLog(log.Logger)
+	slog.SetDefault(log.Logger) // for the warnings about the PEM files of --auth-token and --s3-endpoint-ca
 	twwidth.SetCacheCapacity(0) // etcdctl's tables reserve 600 kB for a cache when the program starts
 	for _, n := range settings.Messages {
 		log.Log(c.Context, n.Level, n.Text, n.Attrs...)

@@ -19,6 +19,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/server"
+	"limpet/textfile"
 )
 
 // InstalledConfigFile is the file where install.sh writes the settings of the member that it installs.
@@ -136,7 +137,7 @@ func (m *InstalledMember) Credentials() (Credentials, error) {
 		if file == "" {
 			continue
 		}
-		data, err := os.ReadFile(file)
+		data, err := textfile.Read(file)
 		if err != nil {
 			return p, fmt.Errorf("read the certificates of this machine's member: %w; give --cacert", err)
 		}
@@ -150,8 +151,8 @@ func (m *InstalledMember) Credentials() (Credentials, error) {
 		return p, nil
 	}
 	var err error
-	if p.Cert, err = os.ReadFile(cert); err == nil {
-		p.Key, err = os.ReadFile(key)
+	if p.Cert, err = textfile.Read(cert); err == nil {
+		p.Key, err = textfile.Read(key)
 	}
 	if err != nil {
 		return p, fmt.Errorf("read the client certificate for this machine's member: %w; run the command as root, or give --cert and --key", err)

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -24,8 +24,8 @@ import (
 	"limpet/certs"
 	"limpet/cli/cmdline"
 	"limpet/cluster"
+	"limpet/internal/pemfile"
 	"limpet/server"
-	"limpet/textfile"
 )
 
 // operatorName is the common name in certificates that are made from the token. Their owner may do everything.
@@ -109,16 +109,11 @@ func NewRemoteClient(c *cli.Context, endpoints, prefix string) (*Client, error) 
 	if ca+cert == "" {
 		return mc, nil
 	}
-	mc.TLS = new(tls.Config)
-	if ca != "" {
-		data, err := textfile.Read(ca)
-		if err != nil {
-			return nil, fmt.Errorf("--%scacert: %w", prefix, err)
-		}
-		if mc.TLS.RootCAs = x509.NewCertPool(); !mc.TLS.RootCAs.AppendCertsFromPEM(data) {
-			return nil, fmt.Errorf("--%scacert: %s holds no certificate in PEM", prefix, ca)
-		}
+	cas, err := pemfile.ReadCAs(ca, slog.Default())
+	if err != nil {
+		return nil, fmt.Errorf("--%scacert: %w", prefix, err)
 	}
+	mc.TLS = &tls.Config{RootCAs: cas.Pool}
 	if cert != "" {
 		pair, err := certs.ReadPair(cert, key)
 		if err != nil {
