@@ -33,6 +33,11 @@ var intendedDifferences = map[string]string{
 	"GET /v2/keys/DIR":                 "a user with the right to that one key got the values below it",
 	"a damaged second revocation list": "it was ignored, so revoked certificates were admitted",
 
+	"limpet get of a binary value":       "it added a newline, so a value that was put back was damaged",
+	"text with a no-break space":         "history, diff and sql showed it as binary",
+	"a secret with # in AWS's file":      "it was cut there; a comment after a value needs a space before it",
+	"k3s's data-dir, unit and variables": "they were not read as k3s and systemd read them, so k3s's data was missed",
+
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 
