@@ -56,7 +56,7 @@ func SQLCommand() *cli.Command {
 		OnUsageError: cmdline.OnUsageError,
 	}
 	cmd.Action = program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
-		if c.String("file") != "" && c.IsSet("data-dir") {
+		if c.String("file") != "" && cmdline.IsOnCommandLine(c, "data-dir") {
 			return errors.New("--file and --data-dir cannot be combined; give one")
 		}
 		if c.Duration("timeout") <= 0 {

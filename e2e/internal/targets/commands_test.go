@@ -138,7 +138,7 @@ var rows = []row{
 		s.ask("put", "only-here", "value")
 		file := tempDir(t) + "/saved.db"
 		sh.works(s.typed("snapshot", "save", file)...)
-		wantText(t, readFile(t, file), "only-here")
+		wantText(t, sh.works("sql", "--file", file, "SELECT key FROM revisions"), "only-here")
 	}},
 	{"snapshot restore", "latest", func(t *testing.T, sh shell) {
 		_, place := saveSnapshots(t)
