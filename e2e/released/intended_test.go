@@ -26,6 +26,12 @@ var intendedDifferences = map[string]string{
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 
+	"--data-dir beside ETCDCTL_ENDPOINTS": "the variable won, so the command acted on another member",
+	"member leave with a variable":        "it removed the first member of a profile's list, and not this machine's",
+	"member can-stop without a member":    "it allowed the stop without having asked the installed member",
+	"an empty value, or a flag as value":  "it chose the default, which is another member, revision or directory",
+	"revert with an empty prefix":         "an empty variable rolled back all keys",
+
 	"latest with unrelated clusters":   "it chose by revision, which could be that of an earlier installation",
 	"a copy from the first of several": "it could be the data of a member without a leader, or with the alarm CORRUPT",
 
