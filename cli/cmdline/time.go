@@ -31,8 +31,9 @@ var dateLayouts = []string{
 // clockPattern matches the time of day: hour, minute, second, its fraction, and AM or PM.
 var clockPattern = lazy.Regexp(`(?i)(?:^|[ T_])(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?: ?([AP]M)\b)?`)
 
-// remarkPattern matches what programs add to a time: the zone in words, or Go's monotonic clock.
-var remarkPattern = lazy.Regexp(` (\([^()]*\)|m=[+-][\d.]+)$`)
+// remarkPattern matches every line, and finds the time and the remark in brackets after it. It drops Go's monotonic
+// clock, and a remark that tells the age.
+var remarkPattern = lazy.Regexp(`^(.*?)(?: \([^()]* ago\)|\( ?([^()]+?) ?\)| m=[+-][\d.]+)?$`)
 
 // TimeText returns a time in this machine's zone, in a form that ParseTime reads on any machine.
 func TimeText(t time.Time) string { return t.Local().Format(time.DateTime) + " " + ZoneText(t) }
@@ -94,10 +95,13 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 		}
 		return time.Unix(int64(seconds), 0).In(now.Location()), nil
 	}
-	rest, clock, hasClock, err := cutClock(remarkPattern().ReplaceAllString(text, ""))
+
+	parts := remarkPattern().FindStringSubmatch(text)
+	rest, clock, hasClock, err := cutClock(parts[1])
 	if err != nil {
 		return time.Time{}, err
 	}
+
 	var dateWords, zoneWords []string
 	for _, word := range strings.Fields(strings.ReplaceAll(rest, ",", " ")) {
 		switch {
@@ -111,6 +115,11 @@ func parseTime(text string, now time.Time) (time.Time, error) {
 	dateText := strings.ToLower(strings.Join(dateWords, " "))
 	if dateText == "" && slices.ContainsFunc(strings.Fields(rest), isWeekday) {
 		return time.Time{}, errNoTime // "Monday 14:02" must not mean today
+	}
+
+	// A remark names the zone, unless another word does, as in JavaScript's "GMT+0100 (Central European Time)".
+	if remark := parts[2]; remark != "" && len(zoneWords) == 0 && !isWeekday(remark) {
+		zoneWords = []string{strings.NewReplacer(" +", "+", " -", "-").Replace(remark)} // UTC +02:00
 	}
 	zone, err := findZone(zoneWords, now)
 	if err != nil {

@@ -1,6 +1,8 @@
 package cmdline
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"strings"
@@ -36,7 +38,12 @@ var spellings = []string{
 	"2026-12-26 00:06:00 +05:30",                                       // SQL Server, and limpet
 	"2026-12-25 19:36:00 +0100 CET m=+0.001",                           // Go
 	"Fri Dec 25 2026 19:36:00 GMT+0100 (Central European Normal Time)", // JavaScript
-	"2026-12-25 15:36:00 GMT−3",                                        // the console
+	"December 25, 2026, 20:36:00 (UTC+02:00)",                          // AWS's console
+	"Fri, 25 Dec 2026 19:36:00 +0100 (CET)",                            // mail
+	"2026-12-25 15:36:00 -0300 -03",                                    // Go, in a zone without a name
+	"18:36 (UTC)", "18:36(utc)", "20:36 (UTC +02:00)", "13:36 (America/New_York)", "19:36 CET (UTC+01:00)",
+	"19:36 (84 minutes ago)", "2026-12-25 19:36 (Friday)",
+	"2026-12-25 15:36:00 GMT−3", // the console
 }
 
 func TestTimeSpellings(t *testing.T) {
@@ -76,11 +83,35 @@ func TestTimesThatAreRefused(t *testing.T) {
 		"2026-12-25 14": "not a time", "1969-12-31": "after 1970",
 		"21:01": "in the future", "2026-12-25 20:01 UTC": "in the future", "Dec 26 10:00": "in the future",
 		"14:02 CST": "unknown or ambiguous", "14:02 Europe/Bonn": "there is no zone",
+		"14:02 (CST)": "unknown or ambiguous", "14:02 (Pacific Time)": "give an offset", "14:02 (UTC": "not a time",
+		"14:02 +01:00 +02:00": "not a time", "14:02 (UTC) (CET)": "not a time", "14:02 ()": "not a time",
 		"2026-03-29 02:30": "skipped", "2026-10-25 02:30": "add +02:00 for the first time, or +01:00",
 	} {
 		got, err := ParsePastTime(text, nowIn(t, "Europe/Berlin"), time.Time{})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, %v, want %q", text, got, err, want)
+		}
+	}
+}
+
+// TestNothingIsDroppedFromATime appends a second item to times without a zone. The time must change, or be refused.
+// After a zone, a remark or an abbreviation only names that zone again.
+func TestNothingIsDroppedFromATime(t *testing.T) {
+	now, random := nowIn(t, "Europe/Berlin"), rand.New(rand.NewPCG(1, 2))
+	items := []string{"UTC", "EST", "+05:30", "UTC+02:00", "Asia/Tokyo", "Pacific Time", "11:11", "2025-01-02", "5m"}
+	layouts := []string{time.DateTime, time.Stamp, time.ANSIC, "15:04", "January 2, 2006, 3:04 PM", "2.1.2006 15:04"}
+	for range 2000 {
+		wall := now.Add(-time.Duration(random.IntN(20*24*60)) * time.Minute)
+		text := wall.Format(layouts[random.IntN(len(layouts))])
+		first, err := ParseTime(text, now)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		forms := []string{" %s", ", %s", " (%s)", "(%s)", " ( %s )", " [%s]"}
+		longer := text + fmt.Sprintf(forms[random.IntN(len(forms))], items[random.IntN(len(items))])
+		if second, err := ParseTime(longer, now); err == nil && second.Equal(first) {
+			t.Errorf("%q is read as %q", longer, text)
 		}
 	}
 }

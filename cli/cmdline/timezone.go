@@ -43,7 +43,7 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 		return time.Local, checkTZ(os.Getenv("TZ"), time.Local)
 	case len(words) == 0:
 		return now.Location(), nil
-	case len(words) > 2, len(words) == 2 && !offsetPattern().MatchString(words[0]): // Go prints "+0100 CET"
+	case len(words) > 2, len(words) == 2 && !isOffsetWithName(words[0], words[1]):
 		return nil, errNoTime
 	}
 	word := words[0]
@@ -69,6 +69,12 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 			"or a name such as Europe/Berlin", word)
 	}
 	return time.FixedZone(word, minutes*60), nil
+}
+
+// isOffsetWithName reports whether two words are one zone as Go prints it: "+0100 CET", or "-0300 -03".
+func isOffsetWithName(offset, name string) bool {
+	isOtherOffset := offsetPattern().MatchString(name) && !strings.HasPrefix(offset, name)
+	return offsetPattern().MatchString(offset) && !isOtherOffset
 }
 
 // checkTZ returns an error if Go has not understood the variable TZ, and has silently made UTC the local zone.
