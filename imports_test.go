@@ -88,7 +88,7 @@ var restrictedImports = []struct {
 	{"github.com/urfave/cli", []string{
 		"cli", "cli/internal/recoverykey", "cli/history", "cli/connect", "cli/serverflags", "cli/printer",
 		"cli/cmdline", "cli/limpet-witness", "cli/internal/witnesscli", "cli/internal/program", "cli/internal/canstop",
-		"cli/internal/backupplace", "cli/internal/change", "cli/internal/k3smove",
+		"cli/internal/backupplace", "cli/internal/change", "cli/internal/k3smove", "cli/internal/flagvalue",
 		"cli/internal/doctor", "cli/internal/copies", "cli/internal/setup", "cli/internal/clitest",
 	}},
 	{"github.com/coreos/go-systemd", []string{"systemd"}},

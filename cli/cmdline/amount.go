@@ -74,7 +74,7 @@ func (a *Amount) AllowedValues() string {
 	case time.Millisecond:
 		return "a whole number of milliseconds (0 or more), or a duration such as 200ms or 2s"
 	}
-	return "a whole number of seconds (0 or more), or a duration such as 90s or 10m"
+	return "a whole number of seconds (0 or more), or a duration such as 90s or 10m (for 7 days, write 168h)"
 }
 
 // String implements flag.Value. It returns a plain number, which etcd and older releases can read, too.

@@ -3,11 +3,14 @@ package cmdline
 import (
 	"cmp"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/internal/flagvalue"
 	"limpet/internal/plural"
 )
 
@@ -33,7 +36,7 @@ func flagsFirst(app *cli.App, line []string) []string {
 				return slices.Concat(path, flags, rest) // the command itself has the flag, or urfave/cli reports the error
 			}
 			n := countFlagWords(f, word)
-			flags, rest = append(flags, rest[:n]...), rest[n:]
+			flags, rest = append(flags, strings.Join(rest[:n], "=")), rest[n:]
 			continue
 		}
 		i := slices.IndexFunc(below, func(c *cli.Command) bool { return c.HasName(word) })
@@ -61,7 +64,7 @@ func flagsFirst(app *cli.App, line []string) []string {
 			return slices.Concat(path, flags, rest[:1])
 		}
 		n := countFlagWords(f, word)
-		flags, rest = append(flags, rest[:n]...), rest[n:]
+		flags, rest = append(flags, strings.Join(rest[:n], "=")), rest[n:]
 	}
 	if len(rest) > 0 {
 		args = append(args, rest[1:]...)
@@ -69,7 +72,32 @@ func flagsFirst(app *cli.App, line []string) []string {
 	if len(args) > 0 {
 		args = append([]string{"--"}, args...)
 	}
+	normalizeValues(flags, command, cmp.Or[io.Writer](app.ErrWriter, os.Stderr))
 	return slices.Concat(path, flags, args)
+}
+
+// normalizeValues rewrites the values in words, each of which is a whole flag of command. Package flag keeps only the
+// last value of a flag. So a repeated list gets the earlier items, too, if it may; otherwise there is a warning.
+func normalizeValues(words []string, command *cli.Command, warnings io.Writer) {
+	earlier := map[cli.Flag]string{}
+	for i, word := range words {
+		name, value, hasValue := strings.Cut(word, "=")
+		f := UnwrapFlag(findFlag(command.Flags, flagName(word)))
+
+		switch {
+		case earlier[f] == "" || earlier[f] == value:
+		case flagvalue.HelpSays(f, flagvalue.Repeatable) && value != "": // an empty value clears the list
+			value = earlier[f] + "," + value
+		case flagvalue.HelpSays(f, flagvalue.List):
+			_, _ = fmt.Fprintf(warnings, "limpet: warning: %s is repeated, and only its last value is used; "+
+				"to give several values, separate them with commas\n", name)
+		}
+
+		earlier[f] = value
+		if hasValue {
+			words[i] = name + "=" + flagvalue.Normalize(f, value)
+		}
+	}
 }
 
 func isFlag(word string) bool { return len(word) > 1 && word[0] == '-' && word != "--" }

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+
+	"limpet/cli/internal/flagvalue"
 )
 
 // UsageError is an error in the command line. The exit code is 2, as with etcd.
@@ -37,26 +39,8 @@ func OnUsageError(c *cli.Context, err error, _ bool) error {
 	if found == nil || c.Command == nil {
 		return UsageError{fmt.Errorf("%s; see %s --help", text, path)}
 	}
-	return UsageError{fmt.Errorf("--%s is %s, want %s; see %s --help", found[2], found[1], allowedValues(findFlag(c.Command.Flags, found[2]), found[3]), path)}
-}
-
-// allowedValues returns which values a flag takes. why is the error about a refused one.
-func allowedValues(f cli.Flag, why string) string {
-	switch f := UnwrapFlag(f).(type) {
-	case *cli.BoolFlag:
-		return "true or false"
-	case *cli.DurationFlag:
-		return "a duration such as 500ms, 10s or 1h30m"
-	case *cli.Int64Flag:
-		return "a whole number"
-	case *cli.Uint64Flag:
-		return "a whole number (0 or more)"
-	case *cli.GenericFlag:
-		if a, ok := f.Value.(interface{ AllowedValues() string }); ok {
-			return a.AllowedValues()
-		}
-	}
-	return "another value: " + why
+	want := flagvalue.Allowed(UnwrapFlag(findFlag(c.Command.Flags, found[2])), found[3])
+	return UsageError{fmt.Errorf("--%s is %s, want %s; see %s --help", found[2], found[1], want, path)}
 }
 
 // FlagNames returns the names of a command's flags.

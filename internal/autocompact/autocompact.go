@@ -37,7 +37,7 @@ func ParseRetention(mode, s string) (Retention, error) {
 		}
 		return Retention{revisions: n}, nil
 	case "periodic", "":
-		const want = "hours, or a duration such as 30m"
+		const want = "hours, or a duration such as 30m (for 7 days, write 168h)"
 		if err == nil { // a number without a unit means hours
 			if n < 0 || n > math.MaxInt64/int64(time.Hour) {
 				return invalid(want)

@@ -254,7 +254,8 @@ func TestParseRetention(t *testing.T) {
 	bad := func(s, want string) string {
 		return fmt.Sprintf("--auto-compaction-retention is %q, want %s", s, want)
 	}
-	const hours, revisions = "hours, or a duration such as 30m", "a number of revisions to keep"
+	const hours = "hours, or a duration such as 30m (for 7 days, write 168h)"
+	const revisions = "a number of revisions to keep"
 	for _, c := range []struct {
 		mode, text string
 		want       Retention

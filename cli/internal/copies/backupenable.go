@@ -58,7 +58,7 @@ func backupEnableCommand() *cli.Command {
 			recoverykey.Flag(),
 			&cli.StringFlag{Name: "backup-public-key",
 				Usage: "encrypt with this public key from limpet backup key; the command then skips the test restore"},
-			&cli.StringFlag{Name: "backup-include", Usage: "extra files and directories to back up, comma-separated"},
+			&cli.StringFlag{Name: "backup-include", Usage: "extra paths to back up, comma-separated; may be repeated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member that runs without a service"},
 			cmdline.TempFlag(), program.VerboseFlag(), printer.OutputFlag(),

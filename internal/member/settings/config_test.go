@@ -327,7 +327,8 @@ func TestValidate(t *testing.T) {
 		},
 		// Compaction and metrics.
 		{"another mode", func(c *Config) { c.AutoCompactionMode = "daily" }, `unknown auto-compaction-mode "daily": --auto-compaction-mode is periodic or revision`},
-		{"retention", func(c *Config) { c.AutoCompactionRetention = "soon" }, `--auto-compaction-retention is "soon", want hours, or a duration such as 30m`},
+		{"retention", func(c *Config) { c.AutoCompactionRetention = "7d" },
+			`--auto-compaction-retention is "7d", want hours, or a duration such as 30m (for 7 days, write 168h)`},
 		{"extensive metrics", func(c *Config) { c.Metrics = "extensive" }, ok},
 		{"other metrics", func(c *Config) { c.Metrics = "" }, `--metrics is "", want basic or extensive`},
 		// Only the first mistake is reported.

@@ -77,7 +77,7 @@ func FlagsOf(c *Config) Flags {
 		onLimpetCluster.flag("token-file", &c.TokenFile, Private|Path|Common,
 			"file that holds the token").ownAccess(isInCommand),
 		onLimpetCluster.flag("join", &c.Join, Public|FormsCluster|Common,
-			"gossip addresses of members to join, as host or host:port"),
+			"gossip addresses of members to join, as host or host:port; may be repeated"),
 		onLimpetCluster.flag("discover", &c.Discover, Public|FormsCluster|Common,
 			"search the local network for members to join; needs the token"),
 		onLimpetCluster.flag("bootstrap-expect", &c.BootstrapExpect, Public|FormsCluster|Common,
@@ -96,7 +96,7 @@ func FlagsOf(c *Config) Flags {
 		onEtcdCluster.flag("max-learners", &c.MaxLearners, Private|OfCluster,
 			"maximum number of learners that may be added manually"),
 		onEtcdCluster.flag("initial-cluster", &c.InitialCluster, Public|FormsCluster,
-			"members of the new cluster, as name=url"),
+			"members of the new cluster, as name=url; comma-separated"),
 		onEtcdCluster.flag("initial-cluster-state", &c.InitialClusterState, Public|FormsCluster, "new or existing"),
 		onEtcdCluster.flag("initial-cluster-token", &c.InitialClusterToken, Private|FormsCluster,
 			"name of the new cluster").ownAccess("only the founders of a cluster use it, and they compare it"),
@@ -115,7 +115,7 @@ func FlagsOf(c *Config) Flags {
 		onUnsafe.flag("unsafe-no-fsync", &c.NoFsync, Public,
 			"do not flush writes to disk; a power failure can destroy data; for tests only"),
 		onUsers.flag("auth-token", &c.Login.Token, Private|OfCluster|Access,
-			"type of authentication tokens: simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=10m"),
+			"simple, or comma-separated JWT options: jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=10m"),
 		onUsers.flag("auth-token-ttl", &c.Login.TokenTTL, Private|OfCluster|Access|Seconds,
 			"how long an unused simple token stays valid"),
 		onUsers.flag("bcrypt-cost", &c.Login.Cost, Private|OfCluster,
@@ -251,7 +251,7 @@ func FlagsOf(c *Config) Flags {
 		onBackup.flag("backup-public-key", &c.Backup.PublicKey, Private|Common,
 			"encrypt the backup, and snapshots outside the data directory, with this key from limpet backup key"),
 		onBackup.flag("backup-include", &c.Backup.Include, Private,
-			"files and directories to include in the backup, such as the k3s token; needs encryption"),
+			"files and directories to back up, such as the k3s token; needs encryption; may be repeated"),
 		onBackup.flag("restore-if-empty", &c.RestoreIfEmpty, Public|NotShipped,
 			"restore from --backup at startup if the data directory is empty; only for a standalone member"),
 		onBackup.flag("recovery-key-file", &c.RecoveryKeyFile, Private|Path|NotShipped, "file with the recovery key, "+
@@ -270,6 +270,6 @@ func FlagsOf(c *Config) Flags {
 		onIgnored.flag("experimental-set-member-localaddr", &c.CallFromAdvertised, Private,
 			"same as --feature-gates=SetMemberLocalAddr=true (etcd 3.5)"),
 		onEtcdCluster.flag("feature-gates", new(""), Private, "SetMemberLocalAddr=true connects to other members "+
-			"from this member's advertised peer address; etcd's other feature gates have no effect"),
+			"from this member's advertised peer address; etcd's other feature gates have no effect; comma-separated"),
 	}, ignoredFlags()...)
 }
