@@ -152,7 +152,7 @@ func (s *Server) listen(context.Context) (err error) {
 		s.peerListeners = append(s.peerListeners, l)
 	}
 	logTLSWarnings(s.cfg, s.log)
-	logLimitWarnings(s.cfg, s.log)
+	logValueWarnings(s.cfg, s.log)
 	return err
 }
 

@@ -15,8 +15,12 @@ import (
 // maxAdvisedQuota is the largest database that etcd advises.
 const maxAdvisedQuota = 8 << 30
 
-// logLimitWarnings logs numbers that are out of bounds, or larger than is useful, as etcd does.
-func logLimitWarnings(c *settings.Start, log *finding.Log) {
+// logValueWarnings reports values that were misread. It also logs numbers that are out of bounds, or larger than is
+// useful, as etcd does.
+func logValueWarnings(c *settings.Start, log *finding.Log) {
+	if misread := *settings.MisreadOf(&c.Config); len(misread) > 0 { // limpet server has logged each of them
+		log.Keep(finding.SettingsMisread, "some settings are ignored or misread: "+strings.Join(misread, "; "))
+	}
 	if cost := c.Login.Cost; cost < login.MinCost || cost > login.MaxCost {
 		log.Warn("--bcrypt-cost is out of range; the default is used",
 			"given", cost, "min", login.MinCost, "max", login.MaxCost, "used", login.DefaultCost)

@@ -21,6 +21,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/safefile"
 	"limpet/server"
+	"limpet/textfile"
 	"limpet/trust"
 )
 
@@ -28,7 +29,9 @@ import (
 // are kept.
 type Document struct {
 	file    string
+	source  []byte // the content before the changes
 	root    yaml.Node
+	unread  error    // not nil if source has text that root lacks, and that a change would delete
 	changes []string // what was changed, for the user
 	leftOut []string // the flags that were given, and are not stored
 
@@ -37,13 +40,26 @@ type Document struct {
 
 // ReadDocument parses the content of a configuration file.
 func ReadDocument(file string, data []byte) (*Document, error) {
-	d := &Document{file: file}
-	if err := yaml.Unmarshal(data, &d.root); err != nil {
+	d := &Document{file: file, source: data}
+	decoder := yaml.NewDecoder(bytes.NewReader(data))
+	err := decoder.Decode(&d.root)
+	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s is not valid YAML: %w", file, err)
 	}
-	if d.root.Kind == 0 || len(d.root.Content) == 0 || d.root.Content[0].Tag == "!!null" { // empty, or comments only
-		comment := d.root.HeadComment + d.root.FootComment
-		d.root = yaml.Node{Kind: yaml.DocumentNode, HeadComment: comment, Content: []*yaml.Node{{Kind: yaml.MappingNode, Tag: "!!map"}}}
+
+	// Only the first YAML document counts, as in etcd. Empty ones may follow it.
+	var next any
+	for err == nil && next == nil {
+		err = decoder.Decode(&next)
+	}
+	if !errors.Is(err, io.EOF) {
+		d.unread = errors.New("the text after the first YAML document is ignored: " +
+			"remove the line --- or ... between the settings, and indent them alike")
+	}
+
+	if len(d.root.Content) == 0 || !hasValue(d.root.Content[0]) { // empty, or comments only
+		d.root = yaml.Node{Kind: yaml.DocumentNode, Content: []*yaml.Node{{Kind: yaml.MappingNode, Tag: "!!map"}}}
+		d.root.HeadComment = strings.TrimSpace(string(textfile.Decode(data))) // the decoder drops it
 	}
 	if d.root.Content[0].Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("%s must be a mapping with names of flags as keys", file)
@@ -64,7 +80,7 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 			if value == "" {
 				continue
 			}
-			if err := c.Set(name, value); err != nil {
+			if err := setFlag(c, f, value); err != nil {
 				return "", fmt.Errorf("invalid value %q for %s: %w", value, EnvVars(name)[0], err)
 			}
 		}
@@ -106,7 +122,12 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 				return "", fmt.Errorf("--%s: %w", name, err)
 			}
 		}
-		d.Set(name, valueNode(c.Value(name), value))
+
+		node := PlainNode(value)
+		if _, isText := c.Value(name).(string); isText {
+			node = TextNode(value) // in quotes if it looks like a number
+		}
+		d.Set(name, node)
 	}
 	return token, nil
 }
@@ -115,7 +136,11 @@ func (d *Document) SetFromFlags(c *cli.Context, all []Setting) (token string, er
 // the key, that is the top mapping; the index is -1 if the key is not there either.
 func (d *Document) Find(key string) (in *yaml.Node, at int) {
 	top := d.root.Content[0]
+	at = -1
 	for i := 0; i+1 < len(top.Content); i += 2 {
+		if top.Content[i].Value == key && at < 0 {
+			at = i
+		}
 		s, ok := etcdSections[top.Content[i].Value]
 		if mapping := top.Content[i+1]; ok && mapping.Kind == yaml.MappingNode {
 			for j := 0; j+1 < len(mapping.Content); j += 2 {
@@ -125,28 +150,19 @@ func (d *Document) Find(key string) (in *yaml.Node, at int) {
 			}
 		}
 	}
-	for i := 0; i+1 < len(top.Content); i += 2 {
-		if top.Content[i].Value == key {
-			return top, i
-		}
-	}
-	return top, -1
+	return top, at
 }
 
-// Value returns the value of a key, or "" if it is missing.
-func (d *Document) Value(key string) string {
-	if in, i := d.Find(key); i >= 0 {
-		return in.Content[i+1].Value
-	}
-	return ""
-}
+// Value returns the value of a flag of limpet server, or "" if it is missing.
+func (d *Document) Value(key string) string { return d.Flags()[key] }
 
 // Flags returns the values of the flags of limpet server that the file has, by their names.
 func (d *Document) Flags() map[string]string {
+	values, _ := d.values(func(string) {}) // Check reports the faults, which a change may repair
 	flags := map[string]string{}
 	for _, f := range Flags(Settings()) {
-		if in, i := d.Find(f.Names()[0]); i >= 0 && hasValue(in.Content[i+1]) {
-			flags[f.Names()[0]] = ValueText(in.Content[i+1], f)
+		if v := values[f.Names()[0]]; hasValue(&v) {
+			flags[f.Names()[0]] = ValueText(&v, f)
 		}
 	}
 	return flags
@@ -200,11 +216,22 @@ func (d *Document) removeKey(key string) {
 	}
 }
 
-// encode returns the new content of the file.
+// isEdited reports whether more than the token has changed, which is in another file.
+func (d *Document) isEdited() bool {
+	return slices.ContainsFunc(d.changes, func(c string) bool { return !strings.HasPrefix(c, "the token:") })
+}
+
+// encode returns the new content of the file. It keeps the formatting if no key has changed.
 func (d *Document) encode() ([]byte, error) {
-	if len(d.root.Content[0].Content) == 0 && d.root.HeadComment == "" {
+	switch {
+	case !d.isEdited():
+		return d.source, nil
+	case d.unread != nil:
+		return nil, fmt.Errorf("cannot change %s without a loss, since %w", d.file, d.unread)
+	case len(d.root.Content[0].Content) == 0 && d.root.HeadComment == "":
 		return nil, nil
 	}
+
 	var b bytes.Buffer
 	enc := yaml.NewEncoder(&b)
 	enc.SetIndent(2)
@@ -228,13 +255,14 @@ func (d *Document) Read() (*cli.Context, server.Config, error) {
 	return c, r.Config, err
 }
 
-// Check returns an error if limpet server would refuse the file. It writes the warnings of limpet server to w.
+// Check returns an error if limpet server would refuse the file, or would misread it after a change. It writes the
+// warnings of limpet server to w.
 func (d *Document) Check(w io.Writer, all []Setting) error {
 	r, _, err := d.read(all)
 	if err != nil {
 		return err
 	}
-	if err := r.checkUnknownKeys(all); err != nil {
+	if err := r.checkReadWhole(all, d.isEdited()); err != nil {
 		return err
 	}
 	for _, name := range d.leftOut {
@@ -265,9 +293,6 @@ func (d *Document) Write(w io.Writer, before []byte) error {
 	data, err := d.encode()
 	if err != nil {
 		return err
-	}
-	if !slices.ContainsFunc(d.changes, func(c string) bool { return !strings.HasPrefix(c, "the token:") }) {
-		data = before // keeps the formatting if only the token has changed
 	}
 	if !bytes.Equal(data, before) {
 		mode, owner := d.access()
@@ -305,19 +330,6 @@ func (d *Document) PrintChanges(w io.Writer, token string) error {
 	return err
 }
 
-// valueNode returns the value of a flag as YAML.
-func valueNode(v any, text string) *yaml.Node {
-	switch v := v.(type) {
-	case bool:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(v)}
-	case int64, uint64:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!int", Value: fmt.Sprint(v)}
-	case fmt.Stringer: // durations, for example
-		return TextNode(v.String())
-	}
-	return TextNode(text)
-}
-
 // TextNode returns text as a YAML value.
 func TextNode(s string) *yaml.Node {
 	n := new(yaml.Node)
@@ -327,11 +339,10 @@ func TextNode(s string) *yaml.Node {
 
 // PlainNode is TextNode, but writes numbers, true and false without quotes.
 func PlainNode(s string) *yaml.Node {
-	if n, err := strconv.ParseInt(s, 10, 64); err == nil && strconv.FormatInt(n, 10) == s {
-		return valueNode(n, s)
-	}
-	if s == "true" || s == "false" {
-		return valueNode(s == "true", s)
+	n, err := strconv.ParseInt(s, 10, 64)
+	isNumber := err == nil && strconv.FormatInt(n, 10) == s
+	if isNumber || s == "true" || s == "false" {
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: s}
 	}
 	return TextNode(s)
 }

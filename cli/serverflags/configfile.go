@@ -1,9 +1,10 @@
 package serverflags
 
 import (
-	"flag"
+	"cmp"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,24 +14,26 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/flagvalue"
+	"limpet/internal/member/settings"
 )
 
-// applyConfigFile sets all flags of limpet server from the content of a YAML or JSON file, with etcd's rules:
+// readContent sets all flags of limpet server from the content of a YAML or JSON file, with etcd's rules:
 // keys are names of flags, durations are nanoseconds or Go durations, lists are YAML lists or comma-separated.
-// Flags that the file does not set get their defaults, even if the command line or the environment has set
-// them. It returns the flags that the file sets, including those that etcd's mappings stand for, and the keys
-// that are not known.
-func applyConfigFile(c *cli.Context, file string, data []byte) (given, unknown []string, err error) {
-	bad := func(format string, args ...any) (_, _ []string, _ error) {
-		return nil, nil, fmt.Errorf("--config-file %s"+format, append([]any{file}, args...)...)
+// Flags that the file does not set get their defaults, even if the command line or the environment has set them.
+func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
+	d, err := ReadDocument(file, data)
+	if err != nil {
+		return fmt.Errorf("--config-file %w", err)
 	}
-	var values map[string]yaml.Node
-	if err := yaml.Unmarshal(data, &values); err != nil {
-		return bad(" is not valid YAML: %w", err)
+	if d.unread != nil {
+		r.noteMisread(d.unread.Error())
 	}
-	if err := flattenSections(values); err != nil {
-		return bad(": %w", err)
+	values, err := d.values(r.noteMisread)
+	if err != nil {
+		return fmt.Errorf("--config-file %s: %w", file, err)
 	}
+
 	// These flags are new ones: those of the context have taken values from the command line.
 	for _, f := range Flags(Settings()) {
 		name := f.Names()[0]
@@ -38,45 +41,64 @@ func applyConfigFile(c *cli.Context, file string, data []byte) (given, unknown [
 			continue
 		}
 		text := DefaultText(f)
-		if v := values[name]; hasValue(&v) {
-			if v.Kind == yaml.MappingNode {
-				return bad(": %s is a mapping, want one value", name)
-			}
-			text = ValueText(&v, f)
-			given = append(given, name)
+		if v := values[name]; v.Kind == yaml.MappingNode {
+			return fmt.Errorf("--config-file %s: %s is a mapping, want one value", file, name)
+		} else if hasValue(&v) {
+			text = r.textOfKey(&v, f)
+			r.IsSet[name] = true
 		}
-		if err := c.Set(name, text); err != nil {
-			return bad(": %s is %q: %w", name, text, err)
+		if err := setFlag(c, f, text); err != nil {
+			return fmt.Errorf("--config-file %s: %s is %q, %w", file, name, text, err)
 		}
 		delete(values, name)
 	}
-	return given, slices.Sorted(maps.Keys(values)), nil
+
+	r.ConfigFile, r.unknownKeys = file, slices.Sorted(maps.Keys(values))
+	r.warnOfReadableSecrets()
+	return nil
 }
 
-// defaultContext returns a context in which all flags of limpet server have their defaults.
-func defaultContext(all []Setting) (*cli.Context, error) {
-	set := flag.NewFlagSet("server", flag.ContinueOnError)
-	for _, f := range Flags(all) {
-		if err := f.Apply(set); err != nil {
-			return nil, err
-		}
+// textOfKey returns the text for flag f, and notes a value v that has the wrong shape for it. Such a value still gives
+// the text that earlier releases took from it, so that an upgrade neither moves a backup nor locks out a client.
+func (r *Reader) textOfKey(v *yaml.Node, f cli.Flag) string {
+	v = cmp.Or(v.Alias, v)
+	name, text := f.Names()[0], ValueText(v, f)
+	isEmptyRestriction := settings.Access.AppliesTo(name) && len(v.Content) > 0 && text == ""
+
+	switch {
+	case settings.Ignored.AppliesTo(name):
+	case hasMapping(v), isEmptyRestriction:
+		r.noteMisread(name + " has an item that is empty or a mapping, and is ignored: write each item as text")
+	case v.Kind == yaml.SequenceNode && len(v.Content) != 1 && !flagvalue.HelpSays(f, flagvalue.List):
+		r.noteMisread(name + " is a list, but takes one value: give one")
+	case lacksUnit(v, f):
+		r.noteMisread(name + " has no unit, so its default is used: add one, as in 90s or 1h")
+		return DefaultText(f)
 	}
-	return cli.NewContext(nil, set, nil), nil
+	return text
+}
+
+// hasMapping reports whether v is a mapping, or a list with one. An item such as "system: node" is a mapping.
+func hasMapping(v *yaml.Node) bool {
+	v = cmp.Or(v.Alias, v)
+	return v.Kind == yaml.MappingNode || slices.ContainsFunc(v.Content, hasMapping)
+}
+
+// lacksUnit reports whether v is a duration in seconds or milliseconds without its unit. etcd's files have durations
+// in nanoseconds, but none that is below a millisecond, or a millionth of its default.
+func lacksUnit(v *yaml.Node, f cli.Flag) bool {
+	byDefault, isDuration := f.(*cli.DurationFlag)
+	n, err := strconv.ParseInt(v.Value, 0, 64)
+	return isDuration && err == nil && n > 0 && n <= max(1e6-1, byDefault.Value.Milliseconds())
 }
 
 // LogLevelInFile returns the log level that a configuration file sets, or the default.
 func LogLevelInFile(file string) (string, error) {
-	all := Settings()
-	c, err := defaultContext(all)
+	c, _, err := ReadFile(file)
 	if err != nil {
 		return "", err
 	}
-	r := &Reader{IsSet: map[string]bool{}}
-	if err := r.readFile(c, file); err != nil {
-		return "", err
-	}
-	err = r.applyOlderNames(c, all)
-	return c.String("log-level"), err
+	return c.String("log-level"), nil
 }
 
 // etcdSection is a mapping in etcd's configuration file.
@@ -112,95 +134,71 @@ var etcdSections = map[string]etcdSection{
 	"discovery-config": {flags: map[string]string{"token": "discovery-token", "endpoints": "discovery-endpoints"}},
 }
 
-// flattenSections moves the values in etcd's mappings to the names of their flags.
-func flattenSections(values map[string]yaml.Node) error {
-	for name, s := range etcdSections {
-		mapping := values[name]
+// values returns the values of the file by their keys, also those of merge keys (<<). The values in etcd's mappings
+// have the names of their flags. With an error, it returns the values that it has read.
+func (d *Document) values(noteMisread func(string)) (map[string]yaml.Node, error) {
+	var values map[string]yaml.Node
+	if err := d.root.Decode(&values); err != nil {
+		return values, err
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(etcdSections)) {
+		s, mapping := etcdSections[name], values[name]
 		delete(values, name)
-		if !hasValue(&mapping) {
-			continue
-		}
-		if mapping.Kind != yaml.MappingNode {
-			return fmt.Errorf("%s is %q, want a mapping", name, mapping.Value)
-		}
 		var entries map[string]yaml.Node
 		if err := mapping.Decode(&entries); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return values, fmt.Errorf("%s must be a mapping that has each key once: %w", name, err)
 		}
+
 		for _, key := range slices.Sorted(maps.Keys(entries)) { // sorted, since two keys may stand for the same flag
 			v := entries[key]
 			flag, known := s.flags[key]
+			isBlank := len(v.Content) == 0 && (v.Value == "" || v.Value == "false")
 			switch {
 			case flag != "" && hasValue(&v):
-				values[flag] = v
-			case s.strict && !known && hasValue(&v) && v.Value != "" && v.Value != "false":
-				if near := cmdline.Nearest(key, slices.Sorted(maps.Keys(s.flags))); near != "" {
-					return fmt.Errorf("%s has no key %s; did you mean %s?", name, key, near)
+				if other := values[flag]; hasValue(&other) && ValueText(&other, nil) != ValueText(&v, nil) {
+					noteMisread(flag + " is set twice, and the value in " + name + " is used: remove one")
 				}
-				return fmt.Errorf("%s has no key %s", name, key)
+				values[flag] = v
+			case known || !hasValue(&v) || isBlank:
+			case !s.strict:
+				values[name+"."+key] = v // an unknown key
+			case v.Value == "": // a list or a mapping, with which earlier releases have started
+				noteMisread(name + " has no key " + key + ", so it is ignored: correct or remove it")
+			default:
+				if near := cmdline.Nearest(key, slices.Sorted(maps.Keys(s.flags))); near != "" {
+					return values, fmt.Errorf("%s has no key %s; did you mean %s?", name, key, near)
+				}
+				return values, fmt.Errorf("%s has no key %s", name, key)
 			}
 		}
 	}
-	return nil
+	return values, nil
 }
 
 // hasValue reports whether a key has a value. A key without one leaves the default, as in etcd's sample file.
 func hasValue(v *yaml.Node) bool { return v.Kind != 0 && v.ShortTag() != "!!null" }
 
-// DefaultText returns the default of a flag as text.
+// DefaultText returns the default of a flag as text. Each type of flag has it in the field Value.
 func DefaultText(f cli.Flag) string {
-	switch f := f.(type) {
-	case *cli.GenericFlag:
-		return f.Value.String()
-	case *cli.StringFlag:
-		return f.Value
-	case *cli.Int64Flag:
-		return fmt.Sprint(f.Value)
-	case *cli.Uint64Flag:
-		return fmt.Sprint(f.Value)
-	case *cli.DurationFlag:
-		return f.Value.String()
-	case *cli.BoolFlag:
-		return fmt.Sprint(f.Value)
-	}
-	panic(fmt.Sprintf("cli: flag %T has no default text", f))
+	return fmt.Sprint(reflect.ValueOf(f).Elem().FieldByName("Value"))
 }
 
 // ValueText returns a YAML value as text for flag f. Text stays as it was typed, even if YAML takes it for a
 // number: a member may be called 0042, or 1.10.
 func ValueText(v *yaml.Node, f cli.Flag) string {
-	switch v.Kind {
-	case yaml.AliasNode:
-		return ValueText(v.Alias, f)
-	case yaml.SequenceNode:
+	v = cmp.Or(v.Alias, v)
+	if v.Kind == yaml.SequenceNode {
 		parts := make([]string, len(v.Content))
 		for i, p := range v.Content {
 			parts[i] = ValueText(p, f)
 		}
 		return strings.Join(parts, ",")
 	}
-	var n int64
-	isNumber := v.ShortTag() == "!!int" && v.Decode(&n) == nil
-	switch f := f.(type) {
-	case *cli.BoolFlag:
-		switch strings.ToLower(v.Value) { // etcd reads YAML 1.1
-		case "y", "yes", "on":
-			return "true"
-		case "n", "no", "off":
-			return "false"
-		}
-	case *cli.DurationFlag:
-		if isNumber { // nanoseconds, as etcd writes durations
-			return time.Duration(n).String()
-		}
-	case *cli.Int64Flag, *cli.Uint64Flag:
-		if isNumber {
-			return strconv.FormatInt(n, 10)
-		}
-	case *cli.GenericFlag:
-		if _, ok := f.Value.(*cmdline.Amount); ok && isNumber {
-			return strconv.FormatInt(n, 10)
-		}
+
+	var nanoseconds int64 // as etcd writes durations
+	if _, ok := f.(*cli.DurationFlag); ok && v.ShortTag() == "!!int" && v.Decode(&nanoseconds) == nil {
+		return time.Duration(nanoseconds).String()
 	}
-	return v.Value
+	return flagvalue.Normalize(f, v.Value)
 }

@@ -1,6 +1,7 @@
 package serverflags
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"reflect"
@@ -12,6 +13,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/flagvalue"
 	"limpet/internal/member/settings"
 )
 
@@ -140,6 +142,14 @@ func customValue(f settings.Flag) cli.Generic {
 // number returns the value of f, which is an integer of any type.
 func number(f settings.Flag) int64 {
 	return reflect.ValueOf(f.Value).Elem().Convert(reflect.TypeFor[int64]()).Int()
+}
+
+// setFlag parses text for f as a command line does. Its error says which values f takes.
+func setFlag(c *cli.Context, f cli.Flag, text string) error {
+	if err := c.Set(f.Names()[0], flagvalue.Normalize(f, text)); err != nil {
+		return errors.New("want " + flagvalue.Allowed(f, err.Error()))
+	}
+	return nil
 }
 
 // storeValue checks the value that c has for f, and stores it where f.Value points.

@@ -3,6 +3,7 @@ package serverflags
 import (
 	"cmp"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -14,6 +15,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/lazy"
 	"limpet/internal/member/settings"
 	"limpet/server"
 )
@@ -45,16 +47,22 @@ func (r *Reader) warn(text string, with ...any) {
 	r.Messages = append(r.Messages, Message{slog.LevelWarn, text, with})
 }
 
+// noteMisread warns of a setting that is not read as it was written, and keeps the text for the member's finding.
+func (r *Reader) noteMisread(text string) {
+	r.warn(text)
+	misread := settings.MisreadOf(&r.Config)
+	*misread = append(*misread, text)
+}
+
 // Read returns the configuration by flags, variables and file. It does not validate it. c has the
 // parsed command line.
 func Read(c *cli.Context, all []Setting) (*Reader, error) {
 	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	flags := Flags(all)
 	file := c.String("config-file")
 	if file == "" {
 		_, file = lookUpVariable("config-file")
 	}
-	read := func() error { return r.readVariables(c, flags) }
+	read := func() error { return r.readVariables(c, Flags(all)) }
 	if file != "" {
 		if ignored := slices.DeleteFunc(c.LocalFlagNames(), func(name string) bool { return name == "config-file" }); len(ignored) > 0 {
 			slices.Sort(ignored)
@@ -69,7 +77,7 @@ func Read(c *cli.Context, all []Setting) (*Reader, error) {
 	if err := r.buildConfig(c, all); err != nil {
 		return nil, err
 	}
-	if err := r.checkUnknownKeys(all); err != nil {
+	if err := r.checkReadWhole(all, false); err != nil {
 		return nil, err
 	}
 	if r.IsSet["listen-client-urls"] && !r.IsSet["advertise-client-urls"] && file == "" {
@@ -93,6 +101,7 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 		if err := storeValue(c, table.Find(s.Name)); err != nil {
 			return err
 		}
+		r.noteMisreadText(table.Find(s.Name), c.String(s.Name))
 		if s.IgnoredBecause != "" && r.IsSet[s.Name] {
 			r.info("this flag has no effect in limpet: "+s.IgnoredBecause, "flag", "--"+s.Name)
 		}
@@ -114,16 +123,35 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 	return resolvePlaces(&r.Config)
 }
 
+// userInURL matches an HTTP URL with a user. The name of a Unix socket may have an @.
+var userInURL = lazy.Regexp(`https?://[^,]*@`)
+
+// noteMisreadText notes a valid text for f that does not have the effect that its author expects.
+func (r *Reader) noteMisreadText(f settings.Flag, text string) {
+	switch list, isList := f.Value.(*[]string); {
+	case isList && f.Is(settings.Access) && text != "" && len(*list) == 0:
+		r.noteMisread(f.Name + " has only commas or spaces, so it is ignored: give its items, or remove it")
+	case f.Is(settings.Path) && strings.LastIndex(text, "s3://") > 0:
+		r.noteMisread(f.Name + " has several destinations, which are read as one name: give one")
+	case strings.HasPrefix(f.Name, "listen-") && userInURL().MatchString(text):
+		r.noteMisread(f.Name + " has a URL with a user or a password, which protect nothing: remove them")
+	}
+}
+
 // minQuota is more than the size of an empty database.
 const minQuota = 1 << 20
 
-// checkUnknownKeys returns an error for a misspelt key of the configuration file if the member has no data yet,
-// since it would begin with other settings than intended. If it has data, it only gets a warning, so that
-// neither an upgrade nor a new key of etcd's stops it.
-func (r *Reader) checkUnknownKeys(all []Setting) error {
-	known := knownKeys(all)
+// checkReadWhole returns an error for a misread setting or a misspelt key if the member has no data yet, since it
+// would begin with other settings than intended. If it has data, it only gets a warning, so that neither an upgrade
+// nor a new key of etcd's stops it. A misread setting is also an error if a command has edited the file.
+func (r *Reader) checkReadWhole(all []Setting, isEdited bool) error {
+	misread := settings.MisreadOf(&r.Config)
+	if len(*misread) > 0 && (isEdited || !mayHaveData(r.Config)) {
+		return fmt.Errorf("%s would be misread: %s", cmp.Or(r.ConfigFile, "the settings"), strings.Join(*misread, "; "))
+	}
+
 	for _, key := range r.unknownKeys {
-		near := cmdline.Nearest(key, known)
+		near := cmdline.Nearest(key, knownKeys(all))
 		if near != "" && !mayHaveData(r.Config) {
 			return fmt.Errorf("--config-file %s: unknown key %s; did you mean %s?", r.ConfigFile, key, near)
 		}
@@ -132,6 +160,7 @@ func (r *Reader) checkUnknownKeys(all []Setting) error {
 			with = append(with, "did-you-mean", near)
 		}
 		r.warn("unknown key in the configuration file; it has no effect", with...)
+		*misread = append(*misread, "the key "+key+" is unknown")
 	}
 	return nil
 }
@@ -187,17 +216,21 @@ func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
 			}
 		case name != "":
 			r.IsSet[flag] = true
-			if err := c.Set(flag, text); err != nil {
+			if err := setFlag(c, f, text); err != nil {
 				return fmt.Errorf("invalid value %q for %s: %w", text, name, err)
 			}
 		}
 	}
+
+	// Kubernetes sets variables with these prefixes for a Service with such a name, so only a near miss is a warning.
 	elsewhere := declaredVariables(c.App.Commands)
-	for _, name := range unknownVariables(known) {
-		if slices.Contains(elsewhere, name) {
+	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
+		name, _, _ := strings.Cut(entry, "=")
+		prefix, flag, hasPrefix := strings.Cut(name, "_")
+		isForeign := !hasPrefix || (prefix != "ETCD" && prefix != "LIMPET")
+		if isForeign || known[name] || slices.Contains(elsewhere, name) {
 			continue
 		}
-		prefix, flag, _ := strings.Cut(name, "_")
 		var names []string
 		for n := range known {
 			if flag, ok := strings.CutPrefix(n, prefix+"_"); ok {
@@ -226,20 +259,6 @@ func declaredVariables(commands []*cli.Command) []string {
 	return names
 }
 
-// unknownVariables returns the ETCD_ and LIMPET_ variables that are not known, sorted. Kubernetes sets some for
-// a Service with such a name.
-func unknownVariables(known map[string]bool) []string {
-	var stray []string
-	for _, kv := range os.Environ() {
-		name, _, _ := strings.Cut(kv, "=")
-		if (strings.HasPrefix(name, "ETCD_") || strings.HasPrefix(name, "LIMPET_")) && !known[name] {
-			stray = append(stray, name)
-		}
-	}
-	slices.Sort(stray)
-	return stray
-}
-
 // readFile sets all flags from a configuration file.
 func (r *Reader) readFile(c *cli.Context, file string) error {
 	data, err := os.ReadFile(file)
@@ -249,27 +268,20 @@ func (r *Reader) readFile(c *cli.Context, file string) error {
 	return r.readContent(c, file, data)
 }
 
-// readContent sets all flags from the content of a configuration file.
-func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
-	given, unknown, err := applyConfigFile(c, file, data)
-	if err != nil {
-		return err
-	}
-	r.ConfigFile, r.unknownKeys = file, unknown
-	info, err := os.Stat(file)
+// warnOfReadableSecrets warns of each secret in the configuration file, if other users can read that.
+func (r *Reader) warnOfReadableSecrets() {
+	info, err := os.Stat(r.ConfigFile)
 	isPublic := err == nil && info.Mode().Perm()&0o077 != 0
-	for _, name := range given {
-		r.IsSet[name] = true
-		if isPublic && settings.Secret.AppliesTo(name) {
+	for _, f := range settings.DefaultFlags() {
+		if isPublic && r.IsSet[f.Name] && f.Is(settings.Secret) {
 			remedy := "run chmod 600 on it"
-			if (settings.Path | settings.KeyFile).AppliesTo(name + "-file") {
-				remedy += ", or use " + name + "-file instead"
+			if (settings.Path | settings.KeyFile).AppliesTo(f.Name + "-file") {
+				remedy += ", or use " + f.Name + "-file instead"
 			}
-			r.warn("the configuration file contains the "+name+", and other users of this machine can read it: "+remedy,
-				"file", file)
+			r.warn("the configuration file contains the "+f.Name+", and other users of this machine can read it: "+
+				remedy, "file", r.ConfigFile)
 		}
 	}
-	return nil
 }
 
 // applyOlderNames copies the values of older names of flags to the newer ones.
@@ -283,7 +295,11 @@ func (r *Reader) applyOlderNames(c *cli.Context, all []Setting) error {
 		if r.IsSet[s.NewerName] {
 			continue
 		}
-		if err := c.Set(s.NewerName, valueForNewerName(s.Name, c.Value(s.Name))); err != nil {
+		text := c.String(s.Name)
+		if s.Name == "debug" {
+			text = map[bool]string{true: "debug", false: "info"}[c.Bool(s.Name)]
+		}
+		if err := c.Set(s.NewerName, text); err != nil {
 			return err
 		}
 		r.IsSet[s.NewerName] = true
@@ -294,11 +310,15 @@ func (r *Reader) applyOlderNames(c *cli.Context, all []Setting) error {
 // readWithoutFlags makes a configuration of what read sets, without a command line.
 func readWithoutFlags(all []Setting, read func(*Reader, *cli.Context) error) (*Reader, *cli.Context, error) {
 	r := &Reader{Config: server.DefaultConfig(), IsSet: map[string]bool{}}
-	c, err := defaultContext(all)
-	if err == nil {
-		err = read(r, c)
+	set := flag.NewFlagSet("server", flag.ContinueOnError)
+	for _, f := range Flags(all) {
+		if err := f.Apply(set); err != nil {
+			return r, nil, err
+		}
 	}
-	if err != nil {
+
+	c := cli.NewContext(nil, set, nil)
+	if err := read(r, c); err != nil {
 		return r, nil, err
 	}
 	return r, c, r.buildConfig(c, all)
@@ -322,7 +342,7 @@ func ReadFileAsServer(file string) (server.Config, error) {
 		return r.Config, err
 	}
 	r.Config.Given = r.Given(c, all)
-	return r.Config, r.checkUnknownKeys(all)
+	return r.Config, r.checkReadWhole(all, false)
 }
 
 // ReadVariables reads the environment as limpet server would without a configuration file. It validates nothing.
@@ -333,16 +353,4 @@ func ReadVariables() (server.Config, error) {
 		return r.readVariables(c, Flags(all))
 	})
 	return r.Config, err
-}
-
-// valueForNewerName returns the value for the newer flag if the older one has this value.
-func valueForNewerName(name string, value any) string {
-	text := fmt.Sprint(value)
-	if name != "debug" {
-		return text
-	}
-	if text == "true" {
-		return "debug"
-	}
-	return "info"
 }

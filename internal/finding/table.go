@@ -158,7 +158,8 @@ var (
 			"If the cluster has grown, raise --bootstrap-expect.")
 	SettingsDiffer = declare("settings-differ", Members, Warning).follows(MemberOpen).
 			Advise("Give all members the same value, and restart them one at a time.")
-	ClockWrong = declare("clock-wrong", Members, Warning).Advise("Enable NTP on all nodes:").
+	SettingsMisread = declare("settings-misread", Members, Warning).Advise("Correct them, and restart the member.")
+	ClockWrong      = declare("clock-wrong", Members, Warning).Advise("Enable NTP on all nodes:").
 			Run("sudo timedatectl set-ntp true")
 		// After an outage of the line, a post about WebhookFails would only be noise.
 	WebhookFails = declare("webhook-fails", Members, Warning).with(NotPosted).

@@ -21,6 +21,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/internal/member/keymemory"
+	"limpet/internal/member/settings"
 	"limpet/internal/testbed/golden"
 	"limpet/internal/testbed/linuxtest"
 	"limpet/internal/testbed/membertest"
@@ -233,6 +234,9 @@ func TestSettingsOfOneMember(t *testing.T) {
 	for want, change := range map[string]func(*server.Config){
 		"warning [open-data-dir]: On m1: other users": func(c *server.Config) {
 			membertest.Must(t, os.Mkdir(c.DataDir, 0o700), os.Chmod(c.DataDir, 0o777))
+		},
+		"warning [settings-misread]: On m1: some settings are ignored or misread: one; two.": func(c *server.Config) {
+			*settings.MisreadOf(c) = []string{"one", "two"}
 		},
 		"warning [snapshot-failed]: On m1: the scheduled snapshot failed": func(c *server.Config) {
 			c.Snapshots.Schedule, c.Snapshots.Dir = "* * * * *", "/proc"+sim.TempDir(t)

@@ -125,11 +125,13 @@ func getConfig(c *cli.Context) error {
 	if err := doc.CheckSpelling(serverflags.Settings(), key); err != nil {
 		return err
 	}
-	in, i := doc.Find(key)
-	if i < 0 {
+	value := doc.Value(key) // Find does not follow aliases
+	if in, i := doc.Find(key); i >= 0 {
+		value = serverflags.ValueText(in.Content[i+1], nil)
+	} else if value == "" {
 		return fmt.Errorf("%s does not have the key %s", file, key)
 	}
-	_, err = fmt.Fprintln(c.App.Writer, serverflags.ValueText(in.Content[i+1], nil))
+	_, err = fmt.Fprintln(c.App.Writer, value)
 	return err
 }
 

@@ -139,8 +139,13 @@ type Config struct {
 	// ScrubEvery, if set, is the time between two passes of the scrub, which then makes no pauses. It is for tests.
 	ScrubEvery time.Duration
 
-	hooks Hooks
+	hooks   Hooks
+	misread []string
 }
+
+// MisreadOf returns the parts of the settings that are ignored, or not read as they were written. Each is a phrase
+// with the remedy, and without the value, which may be a secret.
+func MisreadOf(c *Config) *[]string { return &c.misread }
 
 // HooksOf returns the hooks of c.
 func HooksOf(c *Config) *Hooks { return &c.hooks }
