@@ -44,6 +44,13 @@ var intendedDifferences = map[string]string{
 	"a secret with # in AWS's file":      "it was cut there; a comment after a value needs a space before it",
 	"k3s's data-dir, unit and variables": "they were not read as k3s and systemd read them, so k3s's data was missed",
 
+	"--at with a remark in brackets":      "a zone there was dropped; an unknown one is now refused",
+	"--at with two different offsets":     "the second one was dropped",
+	"a repeated join or backup-include":   "only the last value counted",
+	"a duration without a unit in a file": "3600 meant nanoseconds; etcd's numbers keep their meaning",
+	"a misread setting":                   "a part was dropped; new members and changes of the file are refused",
+	"limpet doctor with an unknown key":   "it called a member healthy that ignored one of its settings",
+
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 

@@ -58,7 +58,7 @@ func BackupCommand() *cli.Command {
 			Flags: []cli.Flag{
 				connect.DataDirFlag(),
 				&cli.StringFlag{Name: "backup-include", EnvVars: []string{"LIMPET_BACKUP_INCLUDE"},
-					Usage: "files and directories, comma-separated (default: the installed member's)"},
+					Usage: "paths, comma-separated; may be repeated (default: the installed member's)"},
 				&cli.StringFlag{Name: "backup-public-key", EnvVars: []string{"LIMPET_BACKUP_PUBLIC_KEY"},
 					Usage: "public key of the backup (default: the installed member's key)"},
 				printer.OutputFlag(),
