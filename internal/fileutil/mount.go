@@ -83,6 +83,13 @@ func Resolve(dir string) string {
 	return resolveLinks(dir, dir)
 }
 
+// IsSameFile reports whether two paths lead to the same file or directory, which must exist.
+func IsSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
 // ClosedParent returns the first directory on the way to dir that canEnter refuses, or "".
 func ClosedParent(dir string, canEnter func(parent string) bool) string {
 	parent := "/"

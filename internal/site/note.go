@@ -44,6 +44,9 @@ func NoteFile(dataDir string) string {
 // BackupFolder is the directory beside the Note that has the shared settings of the backup.
 const BackupFolder = "backup"
 
+// LogOwnerFile is in the directory of a raft log below --wal-dir, and has the path of that log's data directory.
+const LogOwnerFile = "data-dir"
+
 // ReadNote returns the zero Note if the file is missing or damaged.
 func ReadNote(file string) (n Note) {
 	if damage.ReadSealed(file, &n) != nil {

@@ -204,6 +204,11 @@ func (d *Dir) load() (err error) {
 
 // openWith locks a directory, and calls prepare. If prepare fails, openWith unlocks the directory again.
 func openWith(path string, prepare func(*Dir) error) (*Dir, error) {
+	id, _ := ReadIdentity(path) // prepare handles the error
+	if err := checkLogOwner(path, id.RaftDir); err != nil {
+		return nil, err
+	}
+
 	lock, err := lockDir(path)
 	if err != nil {
 		return nil, err

@@ -11,4 +11,5 @@
 //  3. What follows from a file is done only after the file is durable.
 //  4. Each small file is checked before it is used. Those that must not be lost have a copy (damage.CopiedFile).
 //  5. A restore, a salvage and a rejoin replace the data in the same way (dataSwitch), and keep the old files.
+//  6. A raft log below --wal-dir belongs to one directory. A copy of that directory never changes it (checkLogOwner).
 package datadir

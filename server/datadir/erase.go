@@ -38,6 +38,9 @@ func Erase(path string) (left []string, err error) {
 	case err != nil:
 		return nil, err
 	default:
+		if checkLogOwner(path, id.RaftDir) != nil { // path is a copy
+			id.RaftDir, id.OldRaftDir = "", ""
+		}
 		id.Removed = true // so that an incomplete member does not start
 		if err := writeIdentity(path, id); err != nil {
 			return nil, err

@@ -58,7 +58,7 @@ func TestRootMakesALogFolderForTheService(t *testing.T) {
 		t.Errorf("got %v and the owner %d, want the service's", err, stat.Uid)
 	}
 	// The operator has made it anew.
-	if err := os.Chown(d.RaftLog(), 0, 0); err != nil {
+	if err := errors.Join(os.RemoveAll(d.RaftLog()), os.Mkdir(d.RaftLog(), 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := readOwnIdentity(dir); err != nil {

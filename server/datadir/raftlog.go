@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -41,6 +42,7 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 			return "", fmt.Errorf("the raft log of this member is in %s, which cannot be read (%w): mount that disk, "+
 				"or restore the directory", id.RaftDir, safefile.WithoutPath(err))
 		}
+		d.claimLog()
 		if walDir != "" && id.RaftDir != wanted {
 			return id.RaftDir, nil
 		}
@@ -51,7 +53,8 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 	if _, err := os.Stat(d.File(raftFolder)); err == nil {
 		return d.File(raftFolder), nil
 	}
-	if err := InspectWALDir(walDir); err != nil {
+	// Two restores of one snapshot may make members of the same ID.
+	if err := cmp.Or(InspectWALDir(walDir), checkLogOwner(d.path, wanted)); err != nil {
 		return "", err
 	}
 	if err := d.makeLogFolder(wanted); err != nil {
@@ -62,6 +65,7 @@ func (d *Dir) PlaceRaftLog(walDir string) (instead string, err error) {
 		return "", fmt.Errorf("--wal-dir: %s cannot be synced: %w", walDir, safefile.WithoutPath(err))
 	}
 	id.RaftDir = wanted
+	defer d.claimLog()
 	return "", d.Save(id)
 }
 

@@ -116,7 +116,7 @@ func RaftLogOf(path string, id Identity) string {
 func GuessRaftDir(path, walDir string, member uint64) string {
 	walDir, err := filepath.Abs(cmp.Or(walDir, filepath.Join(path, walMountFolder)))
 	folder := filepath.Join(walDir, raftFolder+"-"+FormatID(member))
-	if err != nil || !isPresent(folder) {
+	if err != nil || !isPresent(folder) || checkLogOwner(path, folder) != nil {
 		return ""
 	}
 	return folder

@@ -100,6 +100,7 @@ func (d *Dir) moveIn(s dataSwitch) error {
 	if err := move(besideLog(s.sharedLog, salvageNew), s.sharedLog); err != nil {
 		return err
 	}
+	d.claimLog()
 	if err := d.giveToService(); err != nil {
 		return err
 	}

@@ -60,11 +60,7 @@ func FindNodeIn(dir string) *Node {
 }
 
 // IsSameFile reports whether two paths lead to the same file or directory, which must exist.
-func IsSameFile(a, b string) bool {
-	infoA, errA := os.Stat(a)
-	infoB, errB := os.Stat(b)
-	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
-}
+func IsSameFile(a, b string) bool { return fileutil.IsSameFile(a, b) }
 
 // Node returns the member whose settings change. Its Config has the old ones, as far as they are valid.
 func (c *Change) Node() *Node { return &Node{Config: c.old, Service: c.Service} }

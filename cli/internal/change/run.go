@@ -17,6 +17,7 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
+	"limpet/internal/site"
 	"limpet/safefile"
 	"limpet/server/datadir"
 	"limpet/systemd"
@@ -132,6 +133,11 @@ func (r *run) switchTo(ctx context.Context, from, to systemd.Service, moves bool
 		both.Writes = slices.Concat(from.Writes, to.Writes)
 	}
 	both.Reads = slices.Concat(from.Reads, to.Reads)
+	if id, _ := datadir.ReadIdentity(from.Data); id.RaftDir != "" && from.Data != to.Data {
+		// The directory that starts next gets the log, even if the other one stays. If this fails, that start says so.
+		_ = os.Remove(filepath.Join(id.RaftDir, site.LogOwnerFile))
+	}
+
 	err := r.Service.update(ctx, both)
 	if err == nil && moves {
 		err = r.move(ctx, from.Data, to.Data, commit)
