@@ -48,7 +48,7 @@ const (
 	walMountFolder = "wal"
 )
 
-// Each name that limpet makes in a data directory is in one of these lists, or matches oldDataName.
+// Each name that limpet makes in a data directory is in one of these lists, or matches a pattern of isLimpetFile.
 var (
 	// filesWithoutMember can be there without an identity: a crash may have come before the identity was written, an
 	// operator may have put the token there, and snapshots outlive a member.
@@ -56,12 +56,10 @@ var (
 		lockFile, identityFile, tokenFile, tokenFile + replacedSuffix, damage.FileName, SnapshotsFolder, StagedFolder,
 		EventsFile, ConsoleCertFile, authmark.FileName,
 	}
-	// filesOfMember has patterns for the other files.
+	// filesOfMember has the other files, except those of the database.
 	filesOfMember = []string{
-		DatabaseFile, DatabaseFile + "-*", DatabaseFile + ".*", raftFolder, autoTLSFile, PeersFile, AdminSocket,
-		authmark.SocketName,
-		restoredFile, damagedFolder, salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile,
-		ReplayFolder,
+		raftFolder, autoTLSFile, PeersFile, AdminSocket, authmark.SocketName, restoredFile, damagedFolder,
+		salvageNew, salvageReady, BeforeSalvage, LossesFile, RootPasswordFile, ReplayFolder,
 	}
 )
 
@@ -155,7 +153,7 @@ func StrayFiles(path string) (names []string) {
 // operator expects to be served. A socket has none, and may be the member's own client port.
 func IsStray(e os.DirEntry) bool {
 	name := e.Name()
-	if isLimpetFile(name) || name == "db" || filepath.Ext(name) == ".db" {
+	if isLimpetFile(name) || strings.HasPrefix(name, DatabaseFile) || name == "db" || filepath.Ext(name) == ".db" {
 		return false
 	}
 	return e.Type().IsRegular() || e.Type() == os.ModeSocket || strings.HasPrefix(name, ".")
@@ -204,11 +202,6 @@ func (d *Dir) load() (err error) {
 
 // openWith locks a directory, and calls prepare. If prepare fails, openWith unlocks the directory again.
 func openWith(path string, prepare func(*Dir) error) (*Dir, error) {
-	id, _ := ReadIdentity(path) // prepare handles the error
-	if err := checkLogOwner(path, id.RaftDir); err != nil {
-		return nil, err
-	}
-
 	lock, err := lockDir(path)
 	if err != nil {
 		return nil, err

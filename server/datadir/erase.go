@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -34,13 +35,10 @@ func Erase(path string) (left []string, err error) {
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
 	switch id, err := readOwnIdentity(path); {
-	case errors.Is(err, os.ErrNotExist): // the member never started
+	case errors.Is(err, os.ErrNotExist), errors.Is(err, errLogOfOther): // the member never started, or path is a copy
 	case err != nil:
 		return nil, err
 	default:
-		if checkLogOwner(path, id.RaftDir) != nil { // path is a copy
-			id.RaftDir, id.OldRaftDir = "", ""
-		}
 		id.Removed = true // so that an incomplete member does not start
 		if err := writeIdentity(path, id); err != nil {
 			return nil, err
@@ -50,11 +48,12 @@ func Erase(path string) (left []string, err error) {
 			return nil, err
 		}
 	}
-	if err := os.RemoveAll(filepath.Join(filepath.Dir(site.NoteFile(path)), site.BackupFolder)); err != nil {
+	backupSettings := filepath.Join(filepath.Dir(site.NoteFile(path)), site.BackupFolder)
+	if err := cmp.Or(os.RemoveAll(backupSettings), removeSnapshots(filepath.Join(path, SnapshotsFolder))); err != nil {
 		return nil, err
 	}
 	_ = site.Note{}.Save(site.NoteFile(path)) // if it stays, a new member waits, and says why
-	left, err = removeLimpetFiles(path)
+	left, err = removeLimpetFiles(path, SnapshotsFolder)
 	if err != nil || len(left) > 0 {
 		return left, err
 	}
@@ -68,8 +67,21 @@ func Erase(path string) (left []string, err error) {
 	return nil, err
 }
 
-// removeLimpetFiles removes limpet's files, the identity last, and returns the names of the others.
-func removeLimpetFiles(path string) (left []string, err error) {
+// removeSnapshots removes limpet's files from a folder of snapshots, and then the folder unless it has others.
+func removeSnapshots(folder string) (err error) {
+	_ = point.Remove(folder)         // of a link, the target stays
+	entries, _ := os.ReadDir(folder) // Erase names a folder that stays
+	for _, e := range entries {
+		if snapshotName.MatchString(mainName(e.Name())) {
+			err = errors.Join(err, point.RemoveAll(filepath.Join(folder, e.Name())))
+		}
+	}
+	_ = point.Remove(folder)
+	return err
+}
+
+// removeLimpetFiles removes limpet's files except keep, the identity last, and returns the names of those that stay.
+func removeLimpetFiles(path, keep string) (left []string, err error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return nil, err
@@ -79,7 +91,7 @@ func removeLimpetFiles(path string) (left []string, err error) {
 		name := e.Name()
 		switch {
 		case slices.Contains(last, name):
-		case isLimpetFile(name):
+		case isLimpetFile(name) && name != keep:
 			if err := point.RemoveAll(filepath.Join(path, name)); err != nil {
 				return nil, err
 			}
@@ -101,10 +113,19 @@ func removeLimpetFiles(path string) (left []string, err error) {
 // oldDataName matches Identity.OldData.
 var oldDataName = regexp.MustCompile(`^old-[0-9a-f]+-[0-9]{8}T[0-9]{6}$`)
 
-// isLimpetFile reports whether limpet makes files of this name in a data directory.
+// databaseName matches the database and the files that any release puts beside it, but no limpet.db.bak of the owner.
+var databaseName = regexp.MustCompile(`^limpet\.db(-wal|-shm|-journal|\.(aside|auth|building|compaction|copy|` +
+	`damaged|next|other-history|part|replaced|reserve|tmp))*$`)
+
+// snapshotName matches what limpet names by itself in SnapshotsFolder; see package backup, RestoreNote and Empty.
+var snapshotName = regexp.MustCompile(`^(.+-[0-9a-f]{16}-[0-9]+(\.zst)?|\.newest-.+\.json|\.limpet-[0-9_]+\.part|` +
+	`\.last-restore|\.restoring|k3s-setup-([0-9a-f]+|unfinished))$`)
+
+// isLimpetFile reports whether limpet makes files of this name in a data directory. It makes no copies of folders.
 func isLimpetFile(name string) bool {
-	known := slices.Concat(filesWithoutMember, filesOfMember)
-	return matchesAny(known, name) || slices.Contains(known, mainName(name)) || oldDataName.MatchString(name)
+	known, main := slices.Concat(filesWithoutMember, filesOfMember), mainName(name)
+	isCopy := slices.Contains(known, main) && main != raftFolder && main != SnapshotsFolder
+	return isCopy || slices.Contains(known, name) || databaseName.MatchString(name) || oldDataName.MatchString(name)
 }
 
 // removeAll removes files and directories. It skips paths that are empty or missing.

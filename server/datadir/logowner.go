@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,22 +16,22 @@ import (
 // the path of the one directory that may change it. That path counts only while a member there still uses the log:
 // a directory that was moved takes its log along, and so does one of a release that wrote no such file.
 
-// checkLogOwner returns an error if the raft log in folder belongs to another data directory than path.
+var errLogOfOther = errors.New("belongs to the data directory")
+
+// checkLogOwner returns errLogOfOther if the raft log in folder belongs to another data directory than path.
 func checkLogOwner(path, folder string) error {
-	text, err := os.ReadFile(filepath.Join(folder, site.LogOwnerFile))
+	text, _ := os.ReadFile(filepath.Join(folder, site.LogOwnerFile)) // a member must start without this file
 	owner := strings.TrimSuffix(string(text), "\n")
-	if folder == "" || err != nil || HasFiles(owner) != nil || checkNotMoved(owner) != nil {
+	id, err := ReadIdentity(owner)
+	hasMember := HasFiles(owner) == nil && checkNotMoved(owner) == nil
+	usesLog := id.RaftDir == folder || IsLost(err)
+	isStaging := filepath.Base(owner) == StagedFolder // a restore hands its log to the directory around it
+	if folder == "" || !hasMember || !usesLog || isStaging || fileutil.IsSameFile(owner, path) {
 		return nil
 	}
 
-	id, err := ReadIdentity(owner)
-	usesLog := id.RaftDir == folder || IsLost(err)
-	// A restore hands the log from StagedFolder to the directory around it.
-	if !usesLog || filepath.Base(owner) == StagedFolder || fileutil.IsSameFile(owner, path) {
-		return nil
-	}
-	return fmt.Errorf("the raft log in %s belongs to the data directory %s, so %s cannot use it. If you have moved "+
-		"the data, rename or delete %[2]s. Otherwise work on that directory", folder, owner, path)
+	return fmt.Errorf("the raft log in %s %w %s, so %s cannot use it. Work on that directory; "+
+		"or, if you have moved the data away from there, rename it", folder, errLogOfOther, owner, path)
 }
 
 // claimLog makes d the owner of its raft log, if that is below --wal-dir.

@@ -38,7 +38,7 @@ func wantRefusalNaming(t *testing.T, err error, owner string) {
 
 func TestCopyCannotUseTheLog(t *testing.T) {
 	for name, open := range map[string]func(string) (*Dir, error){
-		"server": OpenDamaged, "recover": OpenExisting, "salvage": OpenForSalvage, "restore": BeginRestore,
+		"server": OpenDamaged, "recover": OpenExisting, "salvage": OpenForSalvage,
 	} {
 		t.Run(name, func(t *testing.T) {
 			original, copied := memberWithCopy(t)
@@ -48,6 +48,18 @@ func TestCopyCannotUseTheLog(t *testing.T) {
 			wantStartWith(t, original.path, "old old")
 		})
 	}
+}
+
+// TestRestoreIntoCopyKeepsTheLog repeats an unfinished restore, which removes its earlier log, in a copy.
+func TestRestoreIntoCopyKeepsTheLog(t *testing.T) {
+	original, copied := memberWithCopy(t)
+	id := original.Identity()
+	id.Restoring = true
+	noError(t, writeIdentity(copied, id))
+
+	_, err := BeginRestore(copied)
+	wantRefusalNaming(t, err, original.path)
+	wantStartWith(t, original.path, "old old")
 }
 
 func TestEraseOfCopyKeepsTheLog(t *testing.T) {

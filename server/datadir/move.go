@@ -91,7 +91,7 @@ func markMoved(path, actual string) error {
 
 // removeCopy leaves the mark, and the files of other programs.
 func removeCopy(path string) error {
-	_, err := removeLimpetFiles(path)
+	_, err := removeLimpetFiles(path, "")
 	return err
 }
 

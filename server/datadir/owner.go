@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -106,7 +107,8 @@ func (d *Dir) makeLogFolder(folder string) error {
 }
 
 // readOwnIdentity is ReadIdentity for a caller that changes or removes the member's files. The service's user can write
-// any path into the identity, so root accepts only folders that this user owns.
+// any path into the identity, so root accepts only folders that this user owns. For a copy of a data directory that
+// names the original's log, it returns errLogOfOther.
 func readOwnIdentity(path string) (Identity, error) {
 	id, err := ReadIdentity(path)
 	owner := serviceOf(path)
@@ -119,7 +121,7 @@ func readOwnIdentity(path string) (Identity, error) {
 				"%s. If it really has this member's log, give it the same owner", identityFile, folder, path)
 		}
 	}
-	return id, err
+	return id, cmp.Or(err, checkLogOwner(path, id.RaftDir))
 }
 
 // isForeign reports whether a file in a data directory belongs neither to the owner of the directory

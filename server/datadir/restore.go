@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"limpet/internal/member/authmark"
@@ -102,7 +101,7 @@ func unfinishedFiles(dir string) (paths []string) {
 	entries, _ := os.ReadDir(dir) // the directory may be missing
 	for _, e := range entries {
 		name := e.Name()
-		isOfDatabase := strings.HasPrefix(name, DatabaseFile) && name != authmark.FileName
+		isOfDatabase := databaseName.MatchString(name) && name != authmark.FileName
 		if isOfDatabase || name == restoredFile || name == raftFolder {
 			paths = append(paths, filepath.Join(dir, name))
 		}

@@ -80,7 +80,7 @@ func (d *Dir) moveAside(s dataSwitch) error {
 	}
 	for _, e := range entries {
 		isReserve := strings.HasSuffix(e.Name(), ".reserve") // of disk space; the new member uses it
-		if isReserve || e.Name() == authmark.FileName || !matchesAny(s.old, e.Name()) {
+		if isReserve || e.Name() == authmark.FileName || !isLimpetFile(e.Name()) || !matchesAny(s.old, e.Name()) {
 			continue
 		}
 		if err := move(d.File(e.Name()), filepath.Join(s.aside, e.Name())); err != nil {
