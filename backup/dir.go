@@ -178,7 +178,7 @@ func (d Dir) Delete(_ context.Context, name string) error {
 func (d Dir) Withdraw(ctx context.Context, s Snapshot) error { return d.Delete(ctx, s.Name) }
 
 // Tidy implements Place. It removes incomplete files of all series.
-func (d Dir) Tidy(context.Context, string) error { return removeStaleParts(d.Path, ".*"+partSuffix) }
+func (d Dir) Tidy(context.Context, string) error { return removeStaleParts(d.Path) }
 
 // Verify implements Place. It reads the file and compares its hash.
 func (d Dir) Verify(ctx context.Context, s Snapshot) error {

@@ -220,7 +220,7 @@ func TestFullDisk(t *testing.T) {
 // TestTidy checks that Tidy removes the files of a crashed process, but not one that is being written.
 func TestTidy(t *testing.T) {
 	d := Dir{t.TempDir()}
-	if err := os.WriteFile(d.File(".123"+partSuffix), []byte("half"), 0o600); err != nil {
+	if err := os.WriteFile(d.File(".limpet-123"+partSuffix), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	busy, err := newPart(d.Path)
@@ -425,7 +425,7 @@ func TestPartsOfOtherMachines(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if err := removeStaleParts(dir, partPattern); err != nil {
+	if err := removeStaleParts(dir); err != nil {
 		t.Fatal(err)
 	}
 	if left, err := filepath.Glob(filepath.Join(dir, "*")); len(left) != 1 || left[0] != active {

@@ -28,7 +28,7 @@ type part struct {
 }
 
 // partPattern matches the names of parts, also in a folder that other programs use.
-const partPattern = ".limpet-*" + partSuffix
+const partPattern = ".limpet-[0-9]*" + partSuffix
 
 // newPart creates a part. It first removes the parts in the folder that no process writes any more, because
 // it was killed or the power failed.
@@ -36,7 +36,7 @@ func newPart(dir string) (*part, error) {
 	if err := point.At(filepath.Join(dir, partPattern), "open"); err != nil {
 		return nil, err
 	}
-	_ = removeStaleParts(dir, partPattern) // if this fails, the space is missing, which checkSpace reports
+	_ = removeStaleParts(dir) // if this fails, the space is missing, which checkSpace reports
 	for {
 		f, err := os.CreateTemp(dir, ownPartPrefix()+"*"+partSuffix)
 		if err != nil {
@@ -172,11 +172,11 @@ func isWrittenElsewhere(e fs.DirEntry) bool {
 	return isForeign && err == nil && time.Since(info.ModTime()) < time.Hour
 }
 
-// removeStaleParts removes files that match pattern and that no process writes.
-func removeStaleParts(dir, pattern string) error {
+// removeStaleParts removes the parts that no process writes.
+func removeStaleParts(dir string) error {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if matches, _ := filepath.Match(pattern, e.Name()); !matches || !e.Type().IsRegular() {
+		if matches, _ := filepath.Match(partPattern, e.Name()); !matches || !e.Type().IsRegular() {
 			continue
 		}
 		name := filepath.Join(dir, e.Name())
