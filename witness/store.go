@@ -240,7 +240,7 @@ func (s *store) removeGarbage() {
 	}
 	files, _ := os.ReadDir(s.dir)
 	for _, f := range files {
-		if strings.HasSuffix(f.Name(), segmentSuffix) && !used[f.Name()] {
+		if strings.HasSuffix(f.Name(), segmentSuffix) && len(f.Name()) == len(segment{}.fileName()) && !used[f.Name()] {
 			s.removeSegmentFile(s.path(f.Name()))
 		}
 	}
