@@ -53,7 +53,7 @@ func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
 	if err == nil && c.Owner != nil {
 		err = os.Chown(dir, c.Owner.UID, c.Owner.GID)
 		if left := filepath.Join(dir, "snapshots"); err == nil && exists(left) { // an uninstallation leaves them
-			_, err = Output(ctx, "chown", "-R", fmt.Sprintf("%d:%d", c.Owner.UID, c.Owner.GID), left)
+			_, err = Output(ctx, "sh", "-c", giveSnapshots, "sh", left, fmt.Sprintf("%d:%d", c.Owner.UID, c.Owner.GID))
 		}
 	}
 	if err != nil {
@@ -66,33 +66,32 @@ func (c *Change) makeDataFolder(ctx context.Context, dir string) error {
 }
 
 // TakeOverData gives a member's directories to the service's user, who may have another ID on a new system. It changes
-// only the files of each directory's owner, and follows no links within a directory. The directory itself comes last,
-// so that an interrupted call can be repeated.
-func TakeOverData(owner *safefile.Owner, dirs ...string) error {
-	for _, dir := range dirs {
-		var stat syscall.Stat_t
-		if owner == nil || syscall.Stat(dir, &stat) != nil || int(stat.Uid) == owner.UID {
-			continue
-		}
+// only the files of the data directory's owner, since walDir may be shared, and follows no links within a directory.
+// The data directory itself comes last, so that an interrupted call can be repeated.
+func TakeOverData(owner *safefile.Owner, dataDir, walDir string) error {
+	var stat syscall.Stat_t
+	if owner == nil || syscall.Stat(dataDir, &stat) != nil || int(stat.Uid) == owner.UID {
+		return nil
+	}
+
+	for _, dir := range []string{cmp.Or(walDir, dataDir), dataDir} {
 		root, err := os.OpenRoot(dir)
 		if err != nil {
 			return err
 		}
 		err = fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
 			info, _ := root.Lstat(name)
-			if err != nil || name == "." || info == nil || info.Sys().(*syscall.Stat_t).Uid != stat.Uid {
+			isLast := name == "." && dir == dataDir
+			if err != nil || isLast || info == nil || info.Sys().(*syscall.Stat_t).Uid != stat.Uid {
 				return err
 			}
 			return root.Lchown(name, owner.UID, owner.GID)
 		})
-		if err == nil {
-			err = root.Lchown(".", owner.UID, owner.GID)
-		}
 		if err := errors.Join(err, root.Close()); err != nil {
 			return fmt.Errorf("give %s to the service's user: %w", dir, err)
 		}
 	}
-	return nil
+	return os.Chown(dataDir, owner.UID, owner.GID)
 }
 
 // TryBackup returns an error if Apply would refuse the change, or if the service could not write to the folder of the
@@ -109,10 +108,17 @@ func (c *Change) TryBackup(ctx context.Context, o Options) error {
 	return nil
 }
 
+// ownNames has patterns of grep for what limpet names by itself in a folder of backups or snapshots.
+const ownNames = ` -E -e 'cluster-[0-9a-f]+(\.[0-9]+)?' -e '.*-[0-9a-f]{16}(-[0-9].*|\.json.*)'` +
+	` -e '\.(limpet-[0-9_]+\.part|last-restore.*|restoring)' `
+
+// giveSnapshots is a script that gives the folder $1, and limpet's files in it, to $2.
+const giveSnapshots = `chown -h "$2" "$1" && ls -A "$1" | grep -x` + ownNames + `|
+	while read -r name; do chown -h "$2" "$1/$name" || exit; done`
+
 // giveFolder is a script that lets the group $2 write to the folder $1, unless that has other things than backups and
 // snapshots. $3 is the user who gets the folder, or empty.
-const giveFolder = `names=$(ls "$1") &&
-	! printf %s "$names" | grep -qvx -e lost+found -e 'cluster-.*' -e '.*-[0-9a-f]\{16\}-[0-9].*' &&
+const giveFolder = `names=$(ls -A "$1") && ! printf %s "$names" | grep -qvx -e 'lost\+found'` + ownNames + `&&
 	chown "$3:$2" "$1" && { [ -n "$3" ] || chmod g+rwx "$1"; }`
 
 // otherUserError says how the service's user gets the ID with which the other nodes write to dir. If this machine has

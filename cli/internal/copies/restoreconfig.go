@@ -408,12 +408,8 @@ func (r *configRestore) makeFolder(dir string) error {
 	if err := safefile.MakeDirs(dir, 0o700); err != nil {
 		return err
 	}
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	isOther := func(e os.DirEntry) bool { return e.Name() != "lost+found" && e.Name() != "snapshots" }
-	if owner, err := safefile.OwnerOf(dir); err != nil || owner != nil || slices.ContainsFunc(entries, isOther) {
+	isEmpty := program.HasOnly(dir, "lost+found", "snapshots")
+	if owner, err := safefile.OwnerOf(dir); err != nil || owner != nil || !isEmpty {
 		return err
 	}
 	return errors.Join(os.Chmod(dir, 0o700), os.Chown(dir, r.owner.UID, r.owner.GID))
