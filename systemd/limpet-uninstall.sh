@@ -2,13 +2,16 @@
 # Removes {{.Name}} from this machine: the member leaves its cluster first, then its
 # service, settings and data are removed. With --keep-data it remains a member that is
 # switched off, and its settings and data stay, so that install.sh can install it again.
-# Snapshots stay unless --delete-snapshots is given. A continuous backup always stays.
+# Snapshots stay unless --delete-snapshots is given. A continuous backup always stays,
+# and so do files that limpet has not made.
 # A witness cannot leave by itself: the script prints the command that removes it.
 # Written by install.sh.
 # shellcheck disable=SC1083 # the braces belong to the template of this file
 set -u
 # After su, PATH lacks the programs for administrators.
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+# The caller's variables may name another member or cluster.
+for var in $(env | sed -n -E 's/^((LIMPET|ETCD|ETCDCTL|K3S)_[A-Z0-9_]*)=.*/\1/p'); do unset "$var"; done
 
 name={{.Name}}
 bin={{.Bin}}
@@ -80,10 +83,35 @@ never_joined() {
 		! grep -Eq '"(rejoin|aside|recovering|restoring)":' "$data/limpet.json"
 }
 
+# may_lack_disk reports whether the data directory looks as it would while its disk is not mounted.
+may_lack_disk() {
+	dir=$(readlink -f "$data") || return 0
+	# /etc/fstab has a mount point above it, at which nothing is mounted.
+	awk -v dir="$dir/" 'NR == FNR { mounted[$2] = 1; next }
+		$1 !~ /^#/ && !mounted[$2] && $2 != "" && index(dir, $2 "/") == 1 { missing = 1 }
+		END { exit !missing }' /proc/mounts /etc/fstab 2>/dev/null && return 0
+	if [ -d "$dir" ]; then # a bare mount point was never given to the service
+		[ -z "$(find "$dir" -maxdepth 0 -user "$user")" ] && [ -z "$(ls -A "$dir")" ]
+	else
+		[ -L "$data" ] || [ -z "$(ls -A "${dir%/*}/" 2>/dev/null)" ]
+	fi
+}
+
+# check_without_data is for a data directory that has no member or witness.
+check_without_data() {
+	if [ -z "$force" ] && may_lack_disk; then
+		fatal "found no data in $data, and its disk may not be mounted. Mount it, start $name, and try again. If the data is lost, use --force, and run limpet member remove on another member. Nothing was changed"
+	fi
+	warn "found no data in $data. If $name was in a cluster, run limpet member remove on another member"
+}
+
 # The member leaves its cluster first, so that the others do not wait for it. If it
 # cannot leave, it may have data that no other member has.
 leave() {
-	[ -e "$data/limpet.json" ] || return 0 # there never was one
+	if [ ! -e "$data/limpet.json" ]; then
+		check_without_data
+		return
+	fi
 	! grep -q '"removed": *true' "$data/limpet.json" || return 0 # it has left already
 	! never_joined || return 0
 	if ! running; then
@@ -128,16 +156,29 @@ cannot() {
 # check_witness sets member to the ID of a witness that runs. It refuses to go on while a board is
 # away: the others then need the witness's vote, and cannot remove or replace it without.
 check_witness() {
+	if [ ! -e "$data/witness.json" ] && ! running; then
+		check_without_data
+		return
+	fi
 	at=$("$bin" witness config get --file "$config" listen-status-address 2>/dev/null)
-	[ "$at" != off ] && running || return 0
-	status=$("$bin" witness status ${at:+--address "$at"} -o json 2>/dev/null) || return 0
+	if [ "$at" = off ] || ! running || ! status=$("$bin" witness status ${at:+--address "$at"} -o json 2>/dev/null); then
+		warn "$name cannot be asked, so it is unknown whether the cluster needs its vote and its log now"
+		return
+	fi
 	member=$(echo "$status" | grep -o '"id": *"[0-9a-f]*"' | head -n 1 | cut -d '"' -f 4)
 	if [ -z "$force" ] && echo "$status" | grep -q '"voter": *true' && echo "$status" | grep -q '"connected": *false'; then
 		fatal "a member does not answer, so the cluster may need the vote and the log of this witness. Bring that member back first, or use --keep-data, or --force. Nothing was changed"
 	fi
 }
 
-serves_k3s=$(LIMPET_CONFIG_FILE=$config "$bin" facts k3s-uses 2>/dev/null)
+serves_k3s=''
+if [ "$witness" != true ] && [ -e "$config" ]; then
+	serves_k3s=$(LIMPET_CONFIG_FILE=$config "$bin" facts k3s-uses 2>/dev/null) ||
+		warn "$config cannot be read, so it is unknown whether k3s on this machine uses $name"
+	# Somebody may have moved the data, and edited the settings, since this script was written.
+	named=$("$bin" config get --file "$config" data-dir 2>/dev/null)
+	case "$named" in /*) [ ! -e "$named/limpet.json" ] || data=$named ;; esac
+fi
 if [ "$serves_k3s" = true ]; then
 	[ -n "$force$keep" ] || fatal "k3s on this machine uses $name. First run k3s-uninstall.sh or limpet k3s setup --undo, or use --force. Nothing was changed"
 	warn "k3s on this machine does not work without $name"
@@ -147,6 +188,11 @@ member=''
 if [ -z "$keep" ]; then
 	if [ "$witness" = true ]; then check_witness; else leave; fi
 fi
+
+# remove_if_empty removes a directory of limpet, or names the files that are left in it.
+remove_if_empty() {
+	rmdir "$1" 2>/dev/null || [ ! -d "$1" ] || say "kept other files in $1: $(cd "$1" && find . ! -name . -prune | cut -c 3- | sort | tr '\n' ' ')"
+}
 
 say "removing the service $name"
 if systemd; then
@@ -168,7 +214,8 @@ elif openrc; then
 	rc-service "$name" stop >/dev/null 2>&1
 	rc-update delete "$name" default >/dev/null 2>&1
 fi
-rm -rf "$unit_dir/$name.service" "$unit_dir/$name.service.d"
+rm -f "$unit_dir/$name.service" "$unit_dir/$name.service.d/access.conf" "$unit_dir/$name.service.d/allow-write.conf"
+remove_if_empty "$unit_dir/$name.service.d"
 rm -f "$unit_dir/$name-backup-files.service" "$unit_dir/$name-backup-files.timer"
 rm -f "/etc/init.d/$name" "/etc/logrotate.d/$name"
 rm -rf "/run/$name" # OpenRC leaves it
@@ -186,18 +233,38 @@ erase_witness() {
 erase_member() {
 	if [ -z "$snapshots" ] && [ -n "$(find "$data/snapshots" -type f 2>/dev/null | head -n 1)" ]; then
 		# limpet member erase removes a folder named snapshots, but not one with another name.
-		mv "$data/snapshots" "$data/snapshots.kept" || fatal "the snapshots in $data/snapshots cannot be moved: use --delete-snapshots to remove them"
+		{ [ ! -e "$data/snapshots.kept" ] && mv "$data/snapshots" "$data/snapshots.kept"; } || fatal "the snapshots in $data/snapshots cannot be moved to $data/snapshots.kept: use --delete-snapshots to remove them"
 	fi
 	# limpet knows which files are its own; the raft log may be on another disk.
 	said=$("$bin" member erase --data-dir "$data" --yes) || warn "the data in $data was not removed completely"
-	case "$said" in '' | *': snapshots.kept') ;; *) say "$said" ;; esac
-	if [ -d "$data/snapshots.kept" ] && mv "$data/snapshots.kept" "$data/snapshots"; then
-		chown root:root "$data" # its user may be removed, and another one may get the same ID
-		chown -R root:root "$data/snapshots"
+	case "$said" in '' | *': snapshots.kept') ;; *) say "$(echo "$said" | sed 's/ snapshots\.kept/ snapshots/')" ;; esac
+	if [ -d "$data/snapshots.kept" ] && [ ! -e "$data/snapshots" ] && mv "$data/snapshots.kept" "$data/snapshots"; then
 		say "the snapshots stay, in $data/snapshots"
+	fi
+	if [ -d "$data/snapshots" ]; then
+		# The service's user may be removed, and another one may get the same ID.
+		find "$data/" -maxdepth 0 -user "$user" -exec chown root:root {} +
+		find "$data/snapshots" -user "$user" -exec chown -h root:root {} +
 	elif [ -L "$data" ] && [ -z "$(ls -A "$data/" 2>&1)" ]; then
 		chown root:root "$data" # the next installation gives it to its own user
 	fi
+}
+
+# erase_settings removes the files that limpet puts beside the settings only from the service's own directory. In any
+# other one, they may be the owner's, or those of another member.
+erase_settings() {
+	rm -f "$config"
+	if [ "${config%/*}" != "/etc/$name" ]; then
+		say "kept the other files in ${config%/*}/, such as a token"
+		return
+	fi
+	for file in "${config##*/}" token token.before notify-url s3-secret-key s3-ca.crt k3s-setup.json k3s-setup.dropped; do
+		rm -f "/etc/$name/$file" "/etc/$name/$file.tmp"
+	done
+	for file in witness.env invite installing restoring; do # install.sh writes these
+		rm -f "/etc/$name/$file" "/etc/$name/$file.new"
+	done
+	remove_if_empty "/etc/$name"
 }
 
 if [ -z "$keep" ]; then
@@ -206,8 +273,9 @@ if [ -z "$keep" ]; then
 	if [ "$name" = limpet ] || [ "$serves_k3s" = true ]; then
 		"$bin" before-uninstall || warn "the CATTLE_ELECTION_ variables of k3s were not removed"
 	fi
-	rm -rf "${config%/*}" "/var/lib/$name.site"
-	rm -f "/var/log/$name.log"*
+	erase_settings
+	rm -rf "/var/lib/$name.site"
+	rm -f "/var/log/$name.log" "/var/log/$name.log"[.-][0-9]*
 	[ -e "/var/lib/$name/limpet.json" ] || rm -f "/var/lib/$name/moved" # it says where the data went
 	rmdir "/var/lib/$name" 2>/dev/null # systemd always creates it, even if the data is elsewhere
 fi
@@ -222,8 +290,7 @@ remove_help() (
 	rmdir -p bash-completion/completions zsh/site-functions fish/vendor_completions.d 2>/dev/null || true
 )
 
-script=$0
-rm -f "$bin_dir/$name-uninstall.sh" "$script" "/run/$name.changed"
+rm -f "$bin_dir/$name-uninstall.sh" "/run/$name.changed"
 # Other installations are found by their uninstall scripts, since their units may be in any folder.
 others() {
 	for file in "$bin_dir"/limpet-uninstall.sh "$bin_dir"/limpet-*-uninstall.sh; do
@@ -239,9 +306,10 @@ else
 	fi
 	rm -f "$bin" "$bin_dir/limpet-killall.sh"
 	[ "$bin_dir" != /usr/local/bin ] || remove_help
-	# The user is removed if install.sh has created it, and no other settings need it.
+	# The user is removed if install.sh has created it, and no other settings or kept secrets need it.
 	if [ -z "$keep" ] && [ "$user" = limpet ] && grep -q '^limpet:[^:]*:[^:]*:[^:]*:limpet service' /etc/passwd &&
-		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml' -o -path '/etc/limpet*/witness.env')" ]; then
+		[ -z "$(find /etc -maxdepth 2 -path '/etc/limpet*/config.yaml' -o -path '/etc/limpet*/witness.env')" ] &&
+		[ -z "$(find "${config%/*}/" -maxdepth 2 -user limpet 2>/dev/null)" ]; then
 		if procd; then # OpenWrt has no command for this
 			sed -i '/^limpet:/d' /etc/passwd /etc/shadow /etc/group
 		else

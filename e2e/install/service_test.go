@@ -183,7 +183,7 @@ func (m *Machine) checkNothingLeft(before string) {
 	}
 }
 
-// TestUninstall checks that uninstalling leaves nothing but the journal.
+// TestUninstall checks that uninstalling leaves nothing but the journal and the owner's drop-in.
 func TestUninstall(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
@@ -195,7 +195,8 @@ func TestUninstall(t *testing.T) {
 		t.Errorf("limpet-uninstall.sh --no-such-flag ended with %d, want 2", got.Code)
 	}
 	m.checkRunning("limpet", older)
-	m.Must("limpet-uninstall.sh --force")
+	checkSays(t, m.Must("limpet-uninstall.sh --force"), "limpet.service.d: local.conf")
+	m.Must("rm " + dropIn + " && rmdir /etc/systemd/system/limpet.service.d")
 	m.checkNothingLeft(before)
 	// A new installation on the same machine must start empty.
 	m.Install(from, "").MustSucceed()

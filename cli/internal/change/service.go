@@ -184,5 +184,5 @@ func (s *Service) UninstallLine(member *server.Config) string {
 }
 
 // UninstallWarning says what the UninstallLine costs.
-const UninstallWarning = "That deletes the present data of limpet and of a k3s that uses it, with its volumes, " +
-	"and the drop-ins of limpet's service, such as a memory limit. It needs a terminal"
+const UninstallWarning = "That deletes the present data of limpet and of a k3s that uses it, with its volumes. " +
+	"It needs a terminal"
