@@ -109,6 +109,11 @@ switch() { ! eval "is_true \"\${INSTALL_LIMPET_$1:-}\" INSTALL_LIMPET_$1" || ech
 
 OWN_UID=$(id -u)
 
+# unset_variables unsets the variables whose names match the extended regular expression $1.
+unset_variables() {
+	for var in $(env | sed -n -E "s/^($1)=.*/\\1/p"); do unset "$var"; done
+}
+
 # as_root runs a command as root.
 as_root() {
 	if [ "$OWN_UID" -eq 0 ]; then
@@ -852,7 +857,8 @@ fail_witness() {
 	fatal "$NAME failed to start: ${why:-see $*}"
 }
 
-with_config() { as_root env "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
+# with_config runs limpet for the installed member. LIMPET_DATA_DIR, for example, may name its next directory.
+with_config() { as_root env -i "PATH=$PATH" "LIMPET_CONFIG_FILE=$CONFIG" "${NEW:-$BIN}" "$@"; }
 
 # --- k3s ------------------------------------------------------------------------
 
@@ -1119,6 +1125,8 @@ main() {
 	get_program
 	[ "$(fact installer)" = 1 ] || eval "hand_over $ARGUMENTS"
 	check_dropped_variables
+	# These are no settings of this script, and would lead limpet to another member, cluster or k3s.
+	unset_variables 'ETCD(CTL)?_[A-Z0-9_]*|K3S_CONFIG_FILE|LIMPET_(CONFIG_FILE|ENDPOINTS)'
 	if [ -n "$WITNESS" ]; then
 		install_witness "$@"
 		return 0
@@ -1153,6 +1161,7 @@ main() {
 	enable_service
 	as_root rm -f "/etc/$NAME/restoring"
 	start_service "$@"
+	unset_variables 'LIMPET_[A-Z0-9_]*' # the settings are stored now, and a flag may have overridden one of these
 	advise warn
 	if [ -n "$WITH_K3S" ] || { [ -e "$UNFINISHED" ] && is_fact k3s-follows "$DATA"; }; then set_up_k3s; fi
 	[ -e "$UNFINISHED" ] || [ -n "$(waits_for)" ] || return 0

@@ -21,6 +21,8 @@
 set -eu
 # After su, PATH lacks the programs for administrators.
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
+# The package manager passes on the caller's variables, which may name another member or cluster.
+for var in $(env | sed -n -E 's/^((LIMPET|ETCD|ETCDCTL|K3S)_[A-Z0-9_]*)=.*/\1/p'); do unset "$var"; done
 
 program=/usr/bin/limpet
 
