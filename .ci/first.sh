@@ -66,7 +66,8 @@ first_end_to_end() {
 		TestAncestorsOfARelease TestBackupEditsOfARelease TestOriginalRevisionOfARelease \
 		TestAuthMarkOfARelease TestResolvedAddressesOfARelease TestScripts TestCompareSteps TestLinesOfReleasedManuals
 	tests side only e2e TestSideBySide/seed=1 TestAuthSideBySide/seed=1 TestCrash TestCostPerOperation
-	tests access go test -C e2e -p 1 ./internal/access ./internal/secrets ./internal/targets
+	tests access go test -C e2e -p 1 ./internal/access ./internal/secrets
+	tests targets go test -C e2e -p 1 ./internal/targets ./internal/bystanders
 	tests flags only e2e/internal/flageffects TestEveryFlagIsTested TestWhatCountsAsUse TestIgnoredFlags
 	E2E_SEED=1 tests chaos only e2e/chaos TestChaos
 	tests guides go test -C e2e -timeout 30m ./guide

@@ -51,6 +51,12 @@ var intendedDifferences = map[string]string{
 	"a misread setting":                   "a part was dropped; new members and changes of the file are refused",
 	"limpet doctor with an unknown key":   "it called a member healthy that ignored one of its settings",
 
+	"a copy of a data directory with --wal-dir":   "it took or deleted the log of the original",
+	"limpet member erase with files of the owner": "it deleted limpet.db.bak, and all that lay in snapshots",
+	"limpet-uninstall.sh with files of the owner": "it deleted the directory of the settings, and drop-ins",
+	"limpet-uninstall.sh without the data's disk": "it reported success, and the member stayed a voter",
+	"a backup directory with hidden files":        "the service got it, even if it had root's .ssh",
+
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
 
