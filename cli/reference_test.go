@@ -26,6 +26,15 @@ func TestReferenceOfFlags(t *testing.T) {
 	doctest.Keep(t, "../docs/reference.md", "commands", b.String())
 }
 
+// storeFlagsCommand is the one command besides limpet server for which the reference lists the flags of isStoreFlag.
+const storeFlagsCommand = "limpet snapshot list"
+
+// isStoreFlag reports whether f says how to reach an S3 store. All commands that use a bucket share these flags.
+func isStoreFlag(f cli.Flag) bool {
+	name := f.Names()[0]
+	return strings.HasPrefix(name, "s3-") && name != "s3-bucket" && name != "s3-folder"
+}
+
 // writeCommand writes a command, its flags, and the commands below it.
 func writeCommand(b *strings.Builder, above string, c *cli.Command) {
 	name := above + " " + c.Name
@@ -39,11 +48,20 @@ func writeCommand(b *strings.Builder, above string, c *cli.Command) {
 	if name == "limpet config set" {
 		b.WriteString("And all flags of `limpet server`.\n\n")
 	}
+
+	flags := slices.Clone(c.Flags)
+	hasOwnStoreFlags := slices.Contains([]string{"limpet server", "limpet config set", storeFlagsCommand}, name)
+	if !hasOwnStoreFlags && slices.ContainsFunc(flags, isStoreFlag) {
+		flags = slices.DeleteFunc(flags, isStoreFlag)
+		fmt.Fprintf(b, "And the flags for S3 stores of [`%s`](#%s).\n\n",
+			storeFlagsCommand, strings.ReplaceAll(storeFlagsCommand, " ", "-"))
+	}
+
 	for _, category := range append([]string{""}, serverflags.Categories...) {
 		if category != "" && name == "limpet config set" {
 			break
 		}
-		in := slices.DeleteFunc(slices.Clone(c.Flags), func(f cli.Flag) bool { return categoryOf(f) != category })
+		in := slices.DeleteFunc(slices.Clone(flags), func(f cli.Flag) bool { return categoryOf(f) != category })
 		in = slices.DeleteFunc(in, func(f cli.Flag) bool { return f.Names()[0] == serverflags.HelpAllFlag })
 		if len(in) == 0 {
 			continue

@@ -211,6 +211,9 @@ func TestCommandsAreInTheReference(t *testing.T) {
 						if name == "config set" { // it also accepts all flags of limpet server
 							takes += commands["server"]
 						}
+						if strings.Contains(takes, "And the flags for S3 stores") && strings.HasPrefix(f[1], "s3-") {
+							takes += commands["snapshot list"]
+						}
 						if f[1] != "help" && !strings.Contains(takes, "`--"+f[1]+"`") {
 							t.Errorf("%s: limpet %s has no flag --%s", b.Name(), name, f[1])
 						}

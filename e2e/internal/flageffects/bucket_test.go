@@ -83,6 +83,21 @@ func TestRequestToBucket(t *testing.T) {
 	wantOnlyWith(t, "session", with.Header.Get("X-Amz-Security-Token"), usual.Header.Get("X-Amz-Security-Token"))
 }
 
+func TestKeysOfCommands(t *testing.T) {
+	t.Parallel()
+	file := writeFile(t, newPath(t), "[default]\naws_access_key_id = filed\naws_secret_access_key = secret\n")
+	signatureOf := func(args ...string) string {
+		b := startBucket(t)
+		runWith(t, nil, append(args, "--s3-bucket=boards", "--s3-endpoint="+b.URL)...).ok()
+		return b.nextListing(t).Header.Get("Authorization")
+	}
+
+	typed := signatureOf("snapshot", "list", "--s3-access-key=typed", "--s3-secret-key=secret")
+	filed := signatureOf("snapshot", "list", "--s3-credentials-file="+file)
+	wantOnlyWith(t, "Credential=typed/", typed, filed)
+	wantOnlyWith(t, "Credential=filed/", filed, typed)
+}
+
 func TestSecretKeyFile(t *testing.T) {
 	t.Parallel()
 	b := startBucket(t)
