@@ -191,10 +191,10 @@ func (a *adminServer) leaveCluster(ctx context.Context) error {
 	if s == nil {
 		return errInNoCluster
 	}
-	if len(s.replica.node.Membership().Boards()) == 1 {
+	if len(s.node.Membership().Boards()) == 1 {
 		return ErrOnlyMember
 	}
-	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.replica.self})
+	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.self})
 	return err
 }
 
@@ -221,7 +221,7 @@ func (a *adminServer) flush(ctx context.Context) error {
 	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
 	_ = s.api.LinearizableRead(confirm)
 	cancel()
-	return s.state.store.WaitDurable(ctx, s.state.store.Applied())
+	return s.store.WaitDurable(ctx, s.store.Applied())
 }
 
 // storeFiles takes the files of --backup-include, which the member itself may not read.

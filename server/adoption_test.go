@@ -66,7 +66,7 @@ func testStoppedMemberFreesItsStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := weak.Make(s.built.Load().state.store)
+	store := weak.Make(s.built.Load().store)
 	if err := s.Stop(); err != nil {
 		t.Fatal(err)
 	}

@@ -77,7 +77,7 @@ func (s *Server) serveOwner() {
 
 	all := s.built.Load()
 	all.serveGRPCAt(port)
-	s.serveHTTP(port.HTTP, guardClientHTTP(s.cfg, newRouter(all.state.local, &s.built, false), &s.built))
+	s.serveHTTP(port.HTTP, guardClientHTTP(s.cfg, newRouter(all.local, &s.built, false), &s.built))
 }
 
 // keepMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.

@@ -24,23 +24,22 @@ import (
 
 // newConsole returns nil if the console is off.
 func (s *services) newConsole() *console.Console {
-	if !s.env.cfg.UI {
+	if !s.cfg.UI {
 		return nil
 	}
 	cfg := console.Config{
-		API: s.api, Node: s.replica.node, Store: s.state.store, Hub: s.state.hub, Metrics: s.env.metrics,
-		Wear:   s.env.wear,
-		Report: s.state.local.Report, Name: func() string { return s.state.local.Hello().Name },
+		API: s.api, Node: s.node, Store: s.store, Hub: s.hub, Metrics: s.metrics, Wear: s.wear,
+		Report: s.local.Report, Name: func() string { return s.local.Hello().Name },
 		AskCurves: s.askCurves,
-		Snapshots: settings.SnapshotDir(&s.env.cfg.Config),
-		Hosts:     consoleHosts(s.env.cfg), Writable: s.env.cfg.UIWritable, Logger: s.env.log.Logger,
+		Snapshots: settings.SnapshotDir(&s.cfg.Config),
+		Hosts:     consoleHosts(s.cfg), Writable: s.cfg.UIWritable, Logger: s.log.Logger,
 	}
 	// Config.Validate returns the error
-	if schedule, _ := backup.ParseSchedule(s.env.cfg.Snapshots.Schedule); schedule != nil {
-		cfg.SnapshotSchedule = s.env.cfg.Snapshots.Schedule
+	if schedule, _ := backup.ParseSchedule(s.cfg.Snapshots.Schedule); schedule != nil {
+		cfg.SnapshotSchedule = s.cfg.Snapshots.Schedule
 	}
-	own := strings.Fields(settings.ConsoleURL(&s.env.cfg.Config))
-	for _, text := range slices.Concat(s.env.cfg.ListenClientURLs, s.env.cfg.ListenClientHTTPURLs, own) {
+	own := strings.Fields(settings.ConsoleURL(&s.cfg.Config))
+	for _, text := range slices.Concat(s.cfg.ListenClientURLs, s.cfg.ListenClientHTTPURLs, own) {
 		if u, err := url.Parse(text); err == nil && !clientport.IsSocket(u) && (u.Hostname() == "" || net.ParseIP(u.Hostname()).IsUnspecified()) {
 			cfg.OpenPorts = append(cfg.OpenPorts, u.Port())
 		}
@@ -62,7 +61,7 @@ func curvesMethod(built *builtServices) grpc.MethodDesc {
 
 func (s *services) askCurves(ctx context.Context, member uint64) ([]byte, error) {
 	answer := new(wrapperspb.BytesValue)
-	err := s.state.local.Call(ctx, member, "Curves", wrapperspb.Bytes(nil), answer)
+	err := s.local.Call(ctx, member, "Curves", wrapperspb.Bytes(nil), answer)
 	return answer.Value, err
 }
 

@@ -41,32 +41,32 @@ type grpcServer interface {
 
 // buildGRPC builds the gRPC server for clients.
 func (s *services) buildGRPC() {
-	calls := &api.CallMetrics{HoldTime: s.replica.node.HoldTime}
+	calls := &api.CallMetrics{HoldTime: s.node.HoldTime}
 	unary := chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor))
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
 		UnaryInterceptor:  s.auth.markBeforeAnswer(unary),
 		StreamInterceptor: chainStream(calls.StreamInterceptor, chainStream(s.paceSnapshot, s.streams.Interceptor)),
-		MaxMessageBytes:   s.env.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.env.cfg.MaxStreams,
-		KeepaliveMinTime: s.env.cfg.KeepaliveMinTime, KeepaliveInterval: s.env.cfg.KeepaliveInterval,
-		KeepaliveTimeout: s.env.cfg.KeepaliveTimeout,
+		MaxMessageBytes:   s.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.cfg.MaxStreams,
+		KeepaliveMinTime: s.cfg.KeepaliveMinTime, KeepaliveInterval: s.cfg.KeepaliveInterval,
+		KeepaliveTimeout: s.cfg.KeepaliveTimeout,
 	}
-	if len(s.env.cfg.ListenClientHTTPURLs) == 0 {
+	if len(s.cfg.ListenClientHTTPURLs) == 0 {
 		cfg.DialHTTP = s.grpcPort.DialHTTP
 	}
-	if s.env.cfg.GRPCServer == settings.GRPCClassic {
+	if s.cfg.GRPCServer == settings.GRPCClassic {
 		s.grpc = newClassicServer(cfg)
 	} else {
 		s.grpc = wire.NewServer(cfg)
 	}
 	// This runs before the servers of HTTP are closed: their requests go on meanwhile.
-	s.env.life.callAt(stepDrain, s.stopGRPC)
+	s.life.callAt(stepDrain, s.stopGRPC)
 	s.api.Register(s.grpc)
 	h := health.NewServer()
 	h.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 	healthpb.RegisterHealthServer(s.grpc, h)
 	registerReflection(s.grpc)
-	calls.Register(s.env.metrics.Registry, s.grpc.GetServiceInfo(), s.env.cfg.Metrics == "extensive")
+	calls.Register(s.metrics.Registry, s.grpc.GetServiceInfo(), s.cfg.Metrics == "extensive")
 	if g, ok := s.grpc.(*wire.Server); ok {
 		s.inPlace = api.NewInPlace(s.api, g, calls)
 	}
@@ -75,7 +75,7 @@ func (s *services) buildGRPC() {
 // paceSnapshot is a grpc.StreamServerInterceptor. No other answer to a client is paced.
 func (s *services) paceSnapshot(srv any, ss grpc.ServerStream, i *grpc.StreamServerInfo, h grpc.StreamHandler) error {
 	if i.FullMethod == "/etcdserverpb.Maintenance/Snapshot" {
-		s.env.paceCall(ss.Context())
+		s.paceCall(ss.Context())
 	}
 	return h(srv, ss)
 }
@@ -140,20 +140,20 @@ func chainStream(outer, inner grpc.StreamServerInterceptor) grpc.StreamServerInt
 
 // serveGRPC starts to serve gRPC. It returns false if that has started before. It must not be called concurrently.
 func (s *services) serveGRPC() bool {
-	if wait.IsClosed(s.env.life.servingLocal) {
+	if wait.IsClosed(s.life.servingLocal) {
 		return false
 	}
 	s.serveGRPCAt(s.grpcPort)
-	close(s.env.life.servingLocal)
+	close(s.life.servingLocal)
 	return true
 }
 
 func (s *services) serveGRPCAt(port *clientport.Port) {
 	// Owner: lifecycle; ends with stopGRPC.
-	s.env.life.wg.Go(func() {
+	s.life.wg.Go(func() {
 		err := s.grpc.Serve(port.GRPC)
 		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
-			s.env.life.fail(fmt.Errorf("serve gRPC: %w", err))
+			s.life.fail(fmt.Errorf("serve gRPC: %w", err))
 		}
 	})
 }

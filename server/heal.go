@@ -50,31 +50,31 @@ func (a *appliedState) noteDamage(d *sqlstore.Damage) {
 
 // keepHealed repairs the database whenever damage is found, until ctx ends.
 func (s *services) keepHealed(ctx context.Context, p *peering) {
-	file := s.replica.dir.Database()
+	file := s.dir.Database()
 	var retry <-chan time.Time
-	if slices.ContainsFunc(s.env.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
+	if slices.ContainsFunc(s.damage.Summary().Unrepaired, func(f damage.Finding) bool { return f.File == file }) {
 		retry = time.After(0)
 	}
 	for pause, failures := firstHealPause, 0; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case d := <-s.state.damageFound:
-			s.env.damage.Found(file, d)
-			s.replica.handOver()
+		case d := <-s.damageFound:
+			s.damage.Found(file, d)
+			s.handOver()
 		case <-retry:
 		}
 		began := time.Now()
-		lost, err := s.state.store.Mend(ctx)
+		lost, err := s.store.Mend(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		select {
-		case <-s.state.damageFound: // it was found in the old file
+		case <-s.damageFound: // it was found in the old file
 		default:
 		}
 		if err == nil && len(lost) == 0 {
-			s.env.damage.Repaired(file, "all rows and records pass their checks again")
+			s.damage.Repaired(file, "all rows and records pass their checks again")
 			retry, pause, failures = nil, firstHealPause, 0
 			continue
 		}
@@ -96,15 +96,15 @@ func (s *services) keepHealed(ctx context.Context, p *peering) {
 // reportUnhealed logs the result of a repair that has not succeeded.
 func (s *services) reportUnhealed(lost []*sqlstore.Damage, err error) {
 	for _, d := range lost {
-		s.env.damage.Found(d.Path, d)
+		s.damage.Found(d.Path, d)
 	}
 	if err != nil {
-		s.env.log.Error("the database could not be repaired; trying again. If there is no other copy, "+
+		s.log.Error("the database could not be repaired; trying again. If there is no other copy, "+
 			"run the command shown; without a service, first stop this member",
-			"command", settings.SalvageCommand(&s.env.cfg.Config), "error", err)
+			"command", settings.SalvageCommand(&s.cfg.Config), "error", err)
 		return
 	}
-	s.env.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
+	s.log.Error("no good copy of some values was found, so reads of them fail; trying again. "+
 		"To discard these values, overwrite or delete their keys, and compact",
 		"values", len(lost), "first-key", lost[0].Key, "revision", lost[0].ID.Rev())
 }

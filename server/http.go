@@ -27,21 +27,21 @@ import (
 
 // newPages returns all that the client port serves over HTTP.
 func (s *services) newPages(health *ops.Health) http.Handler {
-	report := func(ctx context.Context) any { return s.state.local.Report(ctx) }
-	h := ops.Handler(health, report, s.env.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
+	report := func(ctx context.Context) any { return s.local.Report(ctx) }
+	h := ops.Handler(health, report, s.cfg.Pprof, ops.Who{Root: s.api.RootHTTP, Known: s.api.KnownHTTP})
 	h = keyhistory.New(keyhistory.Config{
-		Store: s.state.store, Ready: s.waitReadable, MayRead: s.api.MayReadHTTP, Known: s.api.KnownHTTP,
+		Store: s.store, Ready: s.waitReadable, MayRead: s.api.MayReadHTTP, Known: s.api.KnownHTTP,
 	}).WithFallback(h)
 	h = s.withTestWrite(s.withWear(h))
 	if s.console != nil {
 		h = s.console.WithFallback(h)
 	}
-	if s.env.cfg.V2 {
+	if s.cfg.V2 {
 		h = v2.New(v2.Config{
-			ClusterID: s.replica.clusterID, Node: s.replica.node, Caller: s.api.BasicCaller,
+			ClusterID: s.clusterID, Node: s.node, Caller: s.api.BasicCaller,
 			Timeout: s.api.RequestTimeout(),
-			Serving: s.env.life.servingLocal, API: s.api, Hash: s.state.login.Passwords.Hash, Started: time.Now(),
-			Logger: s.env.log.Logger, Streams: s.streams,
+			Serving: s.life.servingLocal, API: s.api, Hash: s.login.Passwords.Hash, Started: time.Now(),
+			Logger: s.log.Logger, Streams: s.streams,
 		}).WithFallback(h)
 	}
 	return h
@@ -50,7 +50,7 @@ func (s *services) newPages(health *ops.Health) http.Handler {
 // withWear returns a handler that serves ops.WearPath, and calls other for the rest.
 func (s *services) withWear(other http.Handler) http.Handler {
 	page := &ops.Wear{
-		Meter: s.env.wear, Known: s.api.KnownHTTP,
+		Meter: s.wear, Known: s.api.KnownHTTP,
 		Ready: func(r *http.Request) error { return s.waitReadable(r.Context(), true) },
 		MayRead: func(r *http.Request, key, end []byte) bool {
 			_, err := s.api.MayReadHTTP(r, key, end)
@@ -65,15 +65,15 @@ var errNotServing = errors.New("this member does not serve clients yet: try agai
 // waitReadable waits until the database has everything that was acknowledged before. With local, it only waits until
 // the member serves reads without a leader.
 func (s *services) waitReadable(ctx context.Context, local bool) error {
-	serving := s.env.life.serving
+	serving := s.life.serving
 	if local {
-		serving = s.env.life.servingLocal
+		serving = s.life.servingLocal
 	}
 	select {
 	case <-serving:
 	case <-time.After(s.api.RequestTimeout()):
 		return errNotServing
-	case <-s.env.life.stopping:
+	case <-s.life.stopping:
 		return errNotServing
 	case <-ctx.Done():
 		return ctx.Err()

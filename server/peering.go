@@ -102,7 +102,7 @@ func openPeering(
 		ServeDirect: p.local.ServeDirect, OnPush: p.local.ReceivePush,
 		OnStreamBroken: func(member uint64) {
 			if s := built.Load(); s != nil {
-				p.life.goUntilStop(func() { s.replica.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
+				p.life.goUntilStop(func() { s.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
 			}
 		},
 		OnMistakenMember: p.onMistakenMember,
@@ -242,7 +242,7 @@ func (e *environment) imageStream(built *builtServices) grpc.StreamDesc {
 	return peer.ByteStream("Image", func(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
 		if s := built.Load(); s != nil {
 			e.paceCall(ctx)
-			return s.replica.node.SendImage(ctx, index.Value, w)
+			return s.node.SendImage(ctx, index.Value, w)
 		}
 		return raftfsm.ErrStopped
 	})
@@ -258,7 +258,7 @@ func leaderMethod[Req any, PReq interface {
 ) grpc.MethodDesc {
 	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
 		s := built.Load()
-		if s == nil || !s.replica.node.Leading() {
+		if s == nil || !s.node.Leading() {
 			return none, raftfsm.ErrNotLeader
 		}
 		return fn(s.api, ctx, r)

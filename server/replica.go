@@ -141,7 +141,7 @@ func (a *appliedState) onDatabaseReplaced() {
 	a.hub.DatabaseReplaced()
 	a.wear.Add(wear.Snapshots, a.store.Stats().FileBytes, adoptionSyncs)
 	if s := a.built.Load(); s != nil {
-		a.metrics.Images.Received(s.replica.node.Leader())
+		a.metrics.Images.Received(s.node.Leader())
 	}
 }
 

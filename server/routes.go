@@ -74,7 +74,7 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	access, isFound := findRoute(r.URL.Path)
 	isOnPort := access == forProbes || !rt.onlyProbes
 	needsRules := access == forUsers && !ops.IsLocal(r)
-	hasRules := s != nil && wait.IsClosed(s.env.life.servingLocal)
+	hasRules := s != nil && wait.IsClosed(s.life.servingLocal)
 	hasData := s != nil && access == forUsers && r.URL.Path != ops.ReportPath // as the console has
 	switch {
 	case !isFound || !isOnPort:

@@ -131,7 +131,7 @@ func (s *Server) listen(context.Context) (err error) {
 		return err
 	}
 	s.login, err = login.Open(s.cfg.Login, func(ctx context.Context, index uint64) error {
-		return s.built.Load().state.store.WaitApplied(ctx, index) // only the services check tokens
+		return s.built.Load().store.WaitApplied(ctx, index) // only the services check tokens
 	})
 	if err != nil {
 		return err
@@ -290,7 +290,7 @@ func (s *Server) awaitReady(ctx context.Context) error {
 // awaitPlace waits until a member that replaces a voter has taken its place. Operators replace the next member as soon
 // as this one answers.
 func (s *Server) awaitPlace(ctx context.Context) error {
-	return s.life.awaitStage(ctx, func() bool { return !s.built.Load().replica.isReplacing() })
+	return s.life.awaitStage(ctx, func() bool { return !s.built.Load().isReplacing() })
 }
 
 // serve starts to serve all requests.
@@ -304,8 +304,8 @@ func (s *Server) serve() {
 		}
 	}
 	s.log.Info("ready to serve client requests",
-		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.replica.clusterID()),
-		"name", all.state.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.state.store.Rev())
+		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.clusterID()),
+		"name", all.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.store.Rev())
 }
 
 // Stop stops the member: it hands over the leadership, ends streams, waits a moment for running requests, writes what

@@ -23,10 +23,8 @@ import (
 
 // services answer clients from a replica, and do the work in the background.
 type services struct {
-	env     *environment
-	state   *appliedState
-	replica *replica
-	auth    authGuard
+	*replica
+	auth authGuard
 
 	api        *api.Server
 	streams    *api.Streams
@@ -47,7 +45,7 @@ type builtServices struct{ atomic.Pointer[services] }
 
 // caughtUp returns nil until the member has applied everything that was committed before it started.
 func (b *builtServices) caughtUp() *services {
-	if s := b.Load(); s != nil && wait.IsClosed(s.replica.node.Ready()) {
+	if s := b.Load(); s != nil && wait.IsClosed(s.node.Ready()) {
 		return s
 	}
 	return nil
@@ -56,8 +54,7 @@ func (b *builtServices) caughtUp() *services {
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
 	s := &services{
-		env: r.environment, state: r.appliedState, replica: r, auth: authGuard{r},
-		grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
+		replica: r, auth: authGuard{r}, grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
 		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
 	s.liveness = &liveness.Checker{
@@ -65,39 +62,38 @@ func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, 
 		DiskStalls: liveness.ThreadWaitsForDisk,
 	}
 	s.streams = api.NewStreams(s.api)
-	s.env.life.callAt(stepEndStreams, s.streams.Stop)
-	s.env.metrics.Watch(ops.Sources{
-		Store: s.state.store, Node: s.replica.node, Hub: s.state.hub, MemberID: s.replica.self,
-		QuotaBytes: s.env.cfg.QuotaBytes,
-		Version:    s.env.cfg.Version, Peer: p.port.MemberStats, Port: p.port.Stats,
+	s.life.callAt(stepEndStreams, s.streams.Stop)
+	s.metrics.Watch(ops.Sources{
+		Store: s.store, Node: s.node, Hub: s.hub, MemberID: s.self,
+		QuotaBytes: s.cfg.QuotaBytes, Version: s.cfg.Version, Peer: p.port.MemberStats, Port: p.port.Stats,
 	})
-	s.env.metrics.WatchWitness(p.witnessMetrics)
-	s.env.metrics.WatchKeyMemory(s.replica.keyMemory.Usage)
-	s.env.metrics.WatchWear(s.env.wear)
-	s.env.metrics.WatchDamage(s.env.damage)
+	s.metrics.WatchWitness(p.witnessMetrics)
+	s.metrics.WatchKeyMemory(s.keyMemory.Usage)
+	s.metrics.WatchWear(s.wear)
+	s.metrics.WatchDamage(s.damage)
 	health := &ops.Health{
-		Alarms: s.replica.alarms, HasLeader: func() bool { return s.replica.node.Leader() != 0 },
+		Alarms: s.alarms, HasLeader: func() bool { return s.node.Leader() != 0 },
 		Learner: func() bool {
-			self := s.replica.node.Membership().Self
+			self := s.node.Membership().Self
 			return self != nil && self.Learner
 		},
-		Disk: s.replica.diskErr, Read: s.healthRead, Logger: s.env.log.Logger, Metrics: s.env.metrics,
+		Disk: s.diskErr, Read: s.healthRead, Logger: s.log.Logger, Metrics: s.metrics,
 	}
 	s.console = s.newConsole()
 	s.buildGRPC()
 	s.pages, s.probes = s.newPages(health), ops.MetricsHandler(health)
-	if !s.env.cfg.Gateway {
+	if !s.cfg.Gateway {
 		return s, nil
 	}
 	g, err := gateway.Open(gateway.Config{
-		Dial: grpcPort.GRPC.Dial, MaxBytes: s.env.cfg.MaxRequestBytes + api.MessageOverhead,
-		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: httpAccess(s.env.cfg).MayConnect,
+		Dial: grpcPort.GRPC.Dial, MaxBytes: s.cfg.MaxRequestBytes + api.MessageOverhead,
+		CertUser: s.api.CertUserHTTP, Metadata: s.api.GatewayMetadata, MayConnect: httpAccess(s.cfg).MayConnect,
 		Written: s.api.GatewayWritten,
 	})
 	if err != nil {
 		return nil, err
 	}
-	s.env.life.callAt(stepCloseHelpers, func() { _ = g.Close() })
+	s.life.callAt(stepCloseHelpers, func() { _ = g.Close() })
 	s.pages = g.WithFallback(s.pages)
 	return s, nil
 }
@@ -124,56 +120,56 @@ func (s *services) healthRead(ctx context.Context, serializable bool) error {
 		if s.auth.holdsClients() {
 			return errNotServing
 		}
-		if !wait.IsClosed(s.env.life.serving) && s.replica.dir.Identity().Imported {
+		if !wait.IsClosed(s.life.serving) && s.dir.Identity().Imported {
 			return errImportWaits
 		}
-		if !wait.IsClosed(s.env.life.serving) && s.replica.isReplacing() {
+		if !wait.IsClosed(s.life.serving) && s.isReplacing() {
 			return errNotServing
 		}
 		if err := s.api.LinearizableRead(ctx); err != nil {
 			return err
 		}
 	}
-	_, err := s.state.store.View().Range("", "", sqlstore.RangeOptions{Limit: 1, KeysOnly: true, NoCount: true})
+	_, err := s.store.View().Range("", "", sqlstore.RangeOptions{Limit: 1, KeysOnly: true, NoCount: true})
 	return err
 }
 
 // runBackground starts what runs until Stop.
 func (s *services) runBackground(p *peering) error {
-	s.replica.removeSnapshotLeftovers()
-	snapshots, closeBucket, err := s.replica.newSnapshotKeeper()
+	s.removeSnapshotLeftovers()
+	snapshots, closeBucket, err := s.newSnapshotKeeper()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(socket.WithCounter(context.Background(), &s.env.uploaded))
-	s.env.life.callAt(stepEndWork, cancel)
+	ctx, cancel := context.WithCancel(socket.WithCounter(context.Background(), &s.uploaded))
+	s.life.callAt(stepEndWork, cancel)
 	// Owner: lifecycle; each ends when Stop cancels ctx.
-	run := func(loop func(context.Context)) { s.env.life.wg.Go(func() { loop(ctx) }) }
+	run := func(loop func(context.Context)) { s.life.wg.Go(func() { loop(ctx) }) }
 	// Config.Validate returns the error.
-	retention, _ := autocompact.ParseRetention(s.env.cfg.AutoCompactionMode, s.env.cfg.AutoCompactionRetention)
+	retention, _ := autocompact.ParseRetention(s.cfg.AutoCompactionMode, s.cfg.AutoCompactionRetention)
 	compactor := &autocompact.Compactor{
-		Retention: retention, Revision: s.state.store.Rev, IsLeading: s.replica.node.Leading,
-		Compact: s.replica.compact, Logger: s.env.log.Logger,
-		File: s.replica.dir.Database() + autocompact.FileSuffix, Cluster: s.replica.clusterID(),
+		Retention: retention, Revision: s.store.Rev, IsLeading: s.node.Leading,
+		Compact: s.compact, Logger: s.log.Logger,
+		File: s.dir.Database() + autocompact.FileSuffix, Cluster: s.clusterID(),
 	}
-	run(s.state.lessor.Run)
+	run(s.lessor.Run)
 	run(s.streams.Run)
 	run(compactor.Run)
 	if !testing.Testing() { // the process of a test has many members
 		run(memtune.Run)
 	}
-	run(func(ctx context.Context) { s.state.disks.Run(ctx, s.state.local.UpdateDiskAlarms) })
-	run(func(ctx context.Context) { s.replica.keyMemory.Log(ctx, s.env.log.Logger) })
-	run(func(ctx context.Context) { s.env.budget.Borrow(ctx, s.replica.spareKeyBytes) })
-	run(s.state.local.Run)
-	run(s.state.local.Probe)
-	run(s.state.local.Site().Watch)
-	run(s.state.local.TrackContacts)
-	run(func(ctx context.Context) { s.state.local.AgreeOnHold(ctx, s.replica.setHoldLimit) })
-	run(s.state.local.CallWitness)
+	run(func(ctx context.Context) { s.disks.Run(ctx, s.local.UpdateDiskAlarms) })
+	run(func(ctx context.Context) { s.keyMemory.Log(ctx, s.log.Logger) })
+	run(func(ctx context.Context) { s.budget.Borrow(ctx, s.spareKeyBytes) })
+	run(s.local.Run)
+	run(s.local.Probe)
+	run(s.local.Site().Watch)
+	run(s.local.TrackContacts)
+	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
+	run(s.local.CallWitness)
 	run(s.auth.keepMark)
 	run(s.comparison.runRebuilds)
-	run(func(ctx context.Context) { s.replica.runScrub(ctx, p.tokens) })
+	run(func(ctx context.Context) { s.runScrub(ctx, p.tokens) })
 	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
 	if s.console != nil {
 		run(s.console.Run)
@@ -181,7 +177,7 @@ func (s *services) runBackground(p *peering) error {
 	if s.inPlace != nil {
 		run(s.inPlace.Run)
 	}
-	if s.env.cfg.CompareEvery > 0 {
+	if s.cfg.CompareEvery > 0 {
 		run(s.comparison.run)
 	}
 	if p.gossip != nil {
@@ -199,11 +195,11 @@ func (s *services) runBackground(p *peering) error {
 // awaitLeader waits until this member has caught up with the leader. If that takes long, the member serves
 // meanwhile what needs no leader.
 func (s *services) awaitLeader(ctx context.Context) error {
-	timeout := time.Tick(leaderTimeout(s.env.cfg.Election))
+	timeout := time.Tick(leaderTimeout(s.cfg.Election))
 	logged := false
 	for {
 		select {
-		case <-s.replica.node.Ready():
+		case <-s.node.Ready():
 			return nil
 		case <-timeout:
 			logged = s.serveWithoutLeader(logged)
@@ -219,18 +215,18 @@ func leaderTimeout(election time.Duration) time.Duration { return time.Second + 
 // serveWithoutLeader starts to serve serializable reads, if the member has data that is known to be committed.
 // Else it logs that once, and returns true; logged is what the call before has returned.
 func (s *services) serveWithoutLeader(logged bool) bool {
-	st, applied := s.replica.node.Status(), s.state.store.Applied()
+	st, applied := s.node.Status(), s.store.Applied()
 	switch {
-	case s.replica.isReplacing(), s.replica.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
+	case s.isReplacing(), s.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
 	case s.auth.holdsClients():
 	case applied > 0:
 		if s.serveGRPC() {
-			s.env.log.Warn("no leader: this member only serves serializable reads, "+
+			s.log.Warn("no leader: this member only serves serializable reads, "+
 				"of data that it knows to be committed, until it finds one",
-				"revision", s.state.store.Rev(), "index", applied, "not-known", st.LastIndex-min(st.LastIndex, applied))
+				"revision", s.store.Rev(), "index", applied, "not-known", st.LastIndex-min(st.LastIndex, applied))
 		}
 	case st.LastIndex > 1 && !logged: // the first entry only has the members
-		s.env.log.Warn("no leader: this member serves nothing until it finds one, "+
+		s.log.Warn("no leader: this member serves nothing until it finds one, "+
 			"as it does not know which log entries are committed", "not-known", st.LastIndex)
 		return true
 	}

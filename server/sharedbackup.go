@@ -34,7 +34,7 @@ func (b *builtServices) serveSharedBackup(context.Context, *wrapperspb.BytesValu
 		return nil, errInNoCluster
 	}
 	shared := s.backup.shared.Load().Shared
-	if s.env.cfg.Tokens == nil || !s.replica.local.AllUseTLS() {
+	if s.cfg.Tokens == nil || !s.local.AllUseTLS() {
 		shared = shared.WithoutSecrets()
 	}
 	data, err := json.Marshal(shared)

@@ -23,10 +23,10 @@ func (s *services) withTestWrite(other http.Handler) http.Handler {
 		switch {
 		case r.Method != http.MethodPost || r.URL.Path != ops.ReportPath:
 			other.ServeHTTP(w, r)
-		case s.replica.node.Rules().Enabled() && !s.api.RootHTTP(r):
+		case s.node.Rules().Enabled() && !s.api.RootHTTP(r):
 			http.Error(w, "limpet: a test write needs a user with the root role", http.StatusForbidden)
 		default:
-			serveTestWrite(s.state.local)(w, r)
+			serveTestWrite(s.local)(w, r)
 		}
 	})
 }
