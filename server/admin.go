@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
 	"limpet/archive"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
@@ -48,13 +46,8 @@ const (
 	bugReportPath = "/bug-report"
 )
 
-const (
-	// adminTimeout limits a request on the admin socket. A change may have to wait for an election.
-	adminTimeout = 30 * time.Second
-	// confirmTimeout limits how long a flush waits for the leader to confirm that the member is up to date. After
-	// that, the member writes what it has.
-	confirmTimeout = 2 * time.Second
-)
+// adminTimeout limits a request on the admin socket. A change may have to wait for an election.
+const adminTimeout = 30 * time.Second
 
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
 var ErrOnlyMember = errors.New("this member is the only one of its cluster, so the data would be lost; to delete it, " +
@@ -64,7 +57,7 @@ var ErrOnlyMember = errors.New("this member is the only one of its cluster, so t
 type adminServer struct {
 	*environment
 	local   *cluster.Local
-	built   *builtServices
+	later   *laterParts
 	console *consolePort
 }
 
@@ -90,12 +83,12 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("GET "+bugReportPath, a.bugReport)
 	mux.HandleFunc("POST "+rotatePath, a.action(rotate))
 	mux.HandleFunc("POST "+finishPath, a.action(finish))
-	mux.HandleFunc("POST "+leavePath, a.action(a.leaveCluster))
+	mux.HandleFunc("POST "+leavePath, a.action(a.later.leaveCluster))
 	mux.HandleFunc("POST "+formPath, a.action(a.formEarly))
 	mux.HandleFunc("POST "+keepPath, a.action(func(context.Context) error { return a.local.Site().Keep() }))
 	mux.HandleFunc("POST "+rejoinPath, a.rejoin)
 	mux.HandleFunc("GET "+sitePath, a.look)
-	mux.HandleFunc("POST "+flushPath, a.action(a.flush))
+	mux.HandleFunc("POST "+flushPath, a.action(a.later.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+sharePath, a.shareBackup)
 	mux.HandleFunc("POST "+endPath, a.backupAction((*continuousBackup).end))
@@ -183,21 +176,6 @@ func (a *adminServer) action(do func(context.Context) error) http.HandlerFunc {
 	}
 }
 
-var errInNoCluster = errors.New("this member is not in a cluster yet")
-
-// leaveCluster removes this member from its cluster for good. Then the member stops.
-func (a *adminServer) leaveCluster(ctx context.Context) error {
-	s := a.built.Load()
-	if s == nil {
-		return errInNoCluster
-	}
-	if len(s.node.Membership().Boards()) == 1 {
-		return ErrOnlyMember
-	}
-	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.self})
-	return err
-}
-
 // formEarly founds the cluster without the members that are missing.
 func (a *adminServer) formEarly(ctx context.Context) error {
 	if err := a.local.FormEarly(); err != nil {
@@ -210,18 +188,6 @@ func (a *adminServer) formEarly(ctx context.Context) error {
 	}
 	a.local.WaitForAll()
 	return fmt.Errorf("no cluster has formed: this member is waiting %s", a.local.WaitingFor())
-}
-
-// flush writes everything that the member has in memory to its database.
-func (a *adminServer) flush(ctx context.Context) error {
-	s := a.built.Load()
-	if s == nil {
-		return errInNoCluster
-	}
-	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
-	_ = s.api.LinearizableRead(confirm)
-	cancel()
-	return s.store.WaitDurable(ctx, s.store.Applied())
 }
 
 // storeFiles takes the files of --backup-include, which the member itself may not read.
@@ -248,7 +214,7 @@ func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
 // backupAction is action for a change of the backup.
 func (a *adminServer) backupAction(do func(*continuousBackup, context.Context) error) http.HandlerFunc {
 	return a.action(func(ctx context.Context) error {
-		if s := a.built.caughtUp(); s != nil {
+		if s := a.later.caughtUp(); s != nil {
 			return do(s.backup, ctx)
 		}
 		return errInNoCluster

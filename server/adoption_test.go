@@ -66,7 +66,7 @@ func testStoppedMemberFreesItsStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := weak.Make(s.built.Load().store)
+	store := weak.Make(s.services.store)
 	if err := s.Stop(); err != nil {
 		t.Fatal(err)
 	}

@@ -31,16 +31,10 @@ func (g authGuard) holdsClients() bool {
 	return !wait.IsClosed(g.life.servingLocal) && settings.HasClientPort(&g.cfg.Config) && g.hasLostAuth()
 }
 
-// waitsForAuth is holdsClients for a member that has caught up. Until then, authentication may still arrive.
-func (b *builtServices) waitsForAuth() bool {
-	s := b.caughtUp()
-	return s != nil && s.auth.holdsClients()
-}
-
 // serveUnlessAuthIsLost ends the start. A member that holds its clients back opens its ports later: when authentication
 // is on again, or an operator has deleted the mark. It votes meanwhile.
 func (s *Server) serveUnlessAuthIsLost(context.Context) error {
-	g := s.built.Load().auth
+	g := s.services.auth
 	if g.hasLostAuth() {
 		s.serveOwner()
 	}
@@ -75,9 +69,8 @@ func (s *Server) serveOwner() {
 	port := clientport.Open(listeners, s.ports.config())
 	s.life.callAt(stepClosePorts, port.Close)
 
-	all := s.built.Load()
-	all.serveGRPCAt(port)
-	s.serveHTTP(port.HTTP, guardClientHTTP(s.cfg, newRouter(all.local, &s.built, false), &s.built))
+	s.services.serveGRPCAt(port)
+	s.serveHTTP(port.HTTP, guardClientHTTP(s.cfg, newRouter(s.peering.local, &s.later, false), &s.later))
 }
 
 // keepMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.

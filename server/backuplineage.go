@@ -18,7 +18,7 @@ const backupAnswerTimeout = 3 * time.Second
 
 // compareWithBackup gives a sole member with old data its finding before it serves.
 func (s *Server) compareWithBackup(ctx context.Context) error {
-	b := s.built.Load().backup
+	b := s.services.backup
 	running := b.running.Load()
 	uploads := running != nil && running.shipper != nil && !running.plan.fromCluster
 	if !uploads || !s.cfg.Identity.InCluster() || len(b.node.Membership().Boards()) > 1 {

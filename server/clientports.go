@@ -109,15 +109,15 @@ func (p *clientPorts) closeUntrustedClients() {
 }
 
 // serve starts to serve HTTP. Until the services are built, it only says what the member waits for.
-func (p *clientPorts) serve(local *cluster.Local, built *builtServices) {
+func (p *clientPorts) serve(local *cluster.Local, later *laterParts) {
 	if p.metricsPort != nil {
 		_ = p.metricsPort.GRPC.Close() // refuses gRPC
-		p.serveHTTP(p.metricsPort.HTTP, refuseOtherSites(p.cfg, newRouter(local, built, true)))
+		p.serveHTTP(p.metricsPort.HTTP, refuseOtherSites(p.cfg, newRouter(local, later, true)))
 	}
 	if p.console.port != nil {
-		p.serveHTTPWithin(p.console.budget, p.console.port.HTTP, p.console.handler(built))
+		p.serveHTTPWithin(p.console.budget, p.console.port.HTTP, p.console.handler(later))
 	}
-	p.serveHTTP(p.httpPort.HTTP, guardClientHTTP(p.cfg, newRouter(local, built, false), built))
+	p.serveHTTP(p.httpPort.HTTP, guardClientHTTP(p.cfg, newRouter(local, later, false), later))
 	if p.httpPort != p.grpcPort {
 		_ = p.httpPort.GRPC.Close() // each port refuses the protocol of the other
 		_ = p.grpcPort.HTTP.Close()

@@ -2,20 +2,17 @@ package server
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/api/console"
 	"limpet/api/ops"
 	"limpet/backup"
-	"limpet/cluster"
 	"limpet/internal/crosssite"
 	"limpet/internal/member/settings"
 	"limpet/server/clientport"
@@ -45,18 +42,6 @@ func (s *services) newConsole() *console.Console {
 		}
 	}
 	return console.New(cfg)
-}
-
-// curvesMethod describes the call with which the console of another member gets the points of its charts.
-func curvesMethod(built *builtServices) grpc.MethodDesc {
-	return cluster.Method("Curves", func(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-		s := built.Load()
-		if s == nil || s.console == nil {
-			return nil, errors.New("the console of this member is off")
-		}
-		curves, err := s.console.Curves()
-		return wrapperspb.Bytes(curves), err
-	})
 }
 
 func (s *services) askCurves(ctx context.Context, member uint64) ([]byte, error) {

@@ -108,9 +108,9 @@ func (c *consolePort) saveCert() {
 }
 
 // handler returns all that the port serves.
-func (c *consolePort) handler(built *builtServices) http.Handler {
+func (c *consolePort) handler(later *laterParts) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch s := built.Load(); {
+		switch s := later.services.Load(); {
 		case r.TLS == nil && strings.HasPrefix(c.url, "https:"):
 			http.Redirect(w, r, "https://"+r.Host+ops.ConsolePath, http.StatusFound)
 		case s == nil:
@@ -147,7 +147,7 @@ func (a *adminServer) consoleAccess(w http.ResponseWriter, _ *http.Request) {
 }
 
 func (a *adminServer) newConsoleAccess() (*ConsoleAccess, error) {
-	s, own := a.built.Load(), a.console
+	s, own := a.later.services.Load(), a.console
 	switch {
 	case !a.cfg.UI:
 		return nil, errors.New("the console is off: restart the member without --ui=false")

@@ -8,7 +8,7 @@
 //   - appliedState and replica: the database, and the raft log that changes it.
 //   - services: gRPC, the pages over HTTP, the comparison of the data and the continuousBackup.
 //
-// The first three answer long before the services exist, and find them in builtServices. Each part tells the
+// The first three answer long before the services exist, and find them in laterParts. Each part tells the
 // lifecycle how it is closed; stopStep has the order, and its reasons.
 //
 // The settings and the tools for a stopped member are aliases here. Their comments show their fields and methods.

@@ -41,7 +41,7 @@ func testEventsOfAPair(t *testing.T) {
 	p.awaitVote(w)
 	time.Sleep(3 * time.Second)
 	leader, follower := p.a, p.b
-	if p.b.built.Load().node.Leading() {
+	if p.b.services.node.Leading() {
 		leader, follower = p.b, p.a
 	}
 	w.Close()

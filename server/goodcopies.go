@@ -49,7 +49,7 @@ func (p *peering) goodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 				return
 			}
 		}
-		if r := p.replica.Load(); r != nil && !p.local.KnowsOtherBoards() {
+		if r := p.later.replica.Load(); r != nil && !p.local.KnowsOtherBoards() {
 			p.yieldReplayed(ctx, r.store, yield)
 		}
 	}
@@ -68,13 +68,13 @@ func (p *peering) otherBoards(ctx context.Context) iter.Seq[sqlstore.Source] {
 
 // isSoleMember reports whether this is the only member of its cluster.
 func (p *peering) isSoleMember() bool {
-	r := p.replica.Load()
+	r := p.later.replica.Load()
 	return r != nil && r.node.ReadsLocally() && len(r.node.Membership().Members) == 1
 }
 
 // lastReturn returns the last time at which a board without any connection to this member got one.
 func (p *peering) lastReturn() (last time.Time) {
-	if r := p.replica.Load(); r != nil {
+	if r := p.later.replica.Load(); r != nil {
 		for _, m := range r.node.Membership().Boards() {
 			if since := p.port.MemberStats(m.ID).Since; since.After(last) {
 				last = since
@@ -86,7 +86,7 @@ func (p *peering) lastReturn() (last time.Time) {
 
 // answeringBoards returns the other boards that are likely to answer.
 func (p *peering) answeringBoards(ctx context.Context) (members []uint64) {
-	if r := p.replica.Load(); r != nil {
+	if r := p.later.replica.Load(); r != nil {
 		for _, m := range r.node.Membership().Boards() {
 			if m.ID != r.self && !p.port.MemberStats(m.ID).Since.IsZero() {
 				members = append(members, m.ID)

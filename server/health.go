@@ -30,7 +30,6 @@ const boardTimeout = 200 * time.Millisecond
 // healthReader finds the facts about this member for cluster.Config.Health.
 type healthReader struct {
 	*peering
-	built  *builtServices
 	shared map[string]string // the OfCluster flags; only read
 
 	mu      sync.Mutex      // guards the fields below
@@ -46,7 +45,7 @@ func (h *healthReader) health() *cluster.Health {
 		out.Findings = slices.Insert(out.Findings, 0, finding.NoFsync.Finding)
 	}
 	out.ClockMs, out.QuotaBytes, out.HasK3sFlag = time.Now().UnixMilli(), h.cfg.QuotaBytes, h.cfg.K3s
-	if r := h.replica.Load(); r != nil {
+	if r := h.later.replica.Load(); r != nil {
 		out.DatabaseBytes = r.store.Stats().Size
 		out.HasKubernetes, out.ServesK3s = kubeservers.Users(r.store.View())
 		out.ServesK3s = out.ServesK3s || h.cfg.K3s
@@ -56,15 +55,15 @@ func (h *healthReader) health() *cluster.Health {
 			out.OpenURLs = settings.OpenClientURLs(&h.cfg.Config)
 		}
 	}
-	if h.built.waitsForAuth() {
+	if h.later.waitsForAuth() {
 		out.OpenURLs = nil
-		rules := h.replica.Load().node.Rules()
+		rules := h.later.replica.Load().node.Rules()
 		out.Findings = append(out.Findings, settings.AuthLostFinding(&h.cfg.Config, rules, finding.ThisMember))
 	}
 	if len(out.OpenURLs) > 0 {
 		out.Findings = append(out.Findings, openFinding(h.cfg, out.OpenURLs))
 	}
-	if s := h.built.Load(); s != nil {
+	if s := h.later.services.Load(); s != nil {
 		s.backup.addHealth(&out)
 	}
 	return &out
@@ -176,7 +175,7 @@ func (p *peering) showDisksToMeter() {
 
 // hasSnapshotElsewhere also returns true if the snapshot's disk is unknown, and then a finding that says so.
 func (h *healthReader) hasSnapshotElsewhere() (bool, finding.List) {
-	r, c := h.replica.Load(), h.cfg
+	r, c := h.later.replica.Load(), h.cfg
 	if r == nil || r.snapshots.Load() == nil {
 		return false, nil
 	}
@@ -209,7 +208,7 @@ func (r *replica) canReadKeys() bool {
 
 // dataFacts is cluster.Config.Data.
 func (p *peering) dataFacts() (revision int64, warnings []string) {
-	r := p.replica.Load()
+	r := p.later.replica.Load()
 	if r.canReadKeys() {
 		warnings = p.kubeServers.Warnings(r.store.View())
 	}
@@ -218,7 +217,7 @@ func (p *peering) dataFacts() (revision int64, warnings []string) {
 
 // countK3s is cluster.Config.K3s.
 func (p *peering) countK3s(limit int) (_ *kubeservers.Count, isPending bool) {
-	if r := p.replica.Load(); r.canReadKeys() {
+	if r := p.later.replica.Load(); r.canReadKeys() {
 		isPending = p.kubeServers.IsPending(r.store.View())
 		return p.kubeServers.Count(r.store.View(), limit), isPending
 	}
@@ -228,7 +227,7 @@ func (p *peering) countK3s(limit int) (_ *kubeservers.Count, isPending bool) {
 // sampleKubeServers runs until ctx ends.
 func (p *peering) sampleKubeServers(ctx context.Context) {
 	for wait.Tick(ctx.Done(), kubeservers.SampleInterval) {
-		if r := p.replica.Load(); r != nil {
+		if r := p.later.replica.Load(); r != nil {
 			p.kubeServers.Sample(r.store.View(), r.node.Leader() != 0)
 		}
 	}

@@ -95,11 +95,11 @@ func httpAccess(c *settings.Start) *ops.Access {
 
 // guardClientHTTP returns the handler of the client port. The console refuses other sites by itself, also those in
 // --cors, and explains that on a page of its own.
-func guardClientHTTP(c *settings.Start, pages http.Handler, built *builtServices) http.Handler {
+func guardClientHTTP(c *settings.Start, pages http.Handler, later *laterParts) http.Handler {
 	inner := confineBrowsers(httpAccess(c).Guard(pages))
 	guarded := refuseOtherSites(c, inner)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		hasConsole := c.UI && built.Load() != nil
+		hasConsole := c.UI && later.services.Load() != nil
 		if hasConsole && strings.HasPrefix(r.URL.Path, ops.ConsolePath) {
 			inner.ServeHTTP(w, r)
 			return

@@ -23,8 +23,7 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 	if len(s.cfg.Join) > 0 || s.cfg.Discover || s.cfg.SRVDomain != "" {
 		expected = max(expected, 2)
 	}
-	r := s.built.Load().replica
-	hasMajority := func() bool { return len(r.node.Membership().Members) > expected/2 }
+	hasMajority := func() bool { return len(s.services.node.Membership().Members) > expected/2 }
 	if !hasMajority() {
 		text := "waiting: the imported data is a cluster of one member, but the settings name others. " +
 			stepsAfterImport(s.cfg)

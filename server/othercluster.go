@@ -58,7 +58,7 @@ func (p *peering) onNeighbour(name, host string) {
 	}
 	p.log.Raise(finding.Neighbour, "this member has started its own cluster, although "+name+" has the same token. "+
 		"To join "+name+" instead, write no data here, and "+how)
-	p.log.EndWhen(finding.Neighbour, func() bool { return p.revision() > 1 })
+	p.log.EndWhen(finding.Neighbour, func() bool { return p.later.revision() > 1 })
 }
 
 // mistakeMemory is how long a call of onMistakenMember counts. A leader repeats its calls more often.

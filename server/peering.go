@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"io"
 	"net"
 	"net/netip"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/api"
 	"limpet/api/ops"
@@ -44,21 +42,20 @@ type peering struct {
 	listenAddresses []string // see cluster.Config.PeerListeners
 	local           *cluster.Local
 	port            *peer.Port
-	opening         chan struct{}                  // closed when openPeering returns; gossip runs before that
-	store           atomic.Pointer[sqlstore.Store] // nil until it is open
-	replica         atomic.Pointer[replica]        // nil until setReplica
-	hasOtherHistory atomic.Bool                    // see warnOfOtherHistory
-	replaying       chan struct{}                  // of capacity 1; full while a logReplay runs
+	opening         chan struct{} // closed when openPeering returns; gossip runs before that
+	later           *laterParts
+	hasOtherHistory atomic.Bool   // see warnOfOtherHistory
+	replaying       chan struct{} // of capacity 1; full while a logReplay runs
 	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
 	ownRows atomic.Pointer[sqlstore.Source]
 }
 
 // openPeering opens gossip, and serves other members on the listeners.
 func openPeering(
-	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, built *builtServices,
+	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, later *laterParts,
 ) (*peering, error) {
-	p := &peering{environment: env, dir: dir, gossipChanged: make(chan struct{}, 1), replaying: make(chan struct{}, 1)}
-	p.opening = make(chan struct{})
+	p := &peering{environment: env, dir: dir, later: later, gossipChanged: make(chan struct{}, 1)}
+	p.opening, p.replaying = make(chan struct{}), make(chan struct{}, 1)
 	defer close(p.opening)
 	p.openEvents()
 	p.monitor = newMonitor(env, p.events)
@@ -72,12 +69,11 @@ func openPeering(
 		warnOfPlainPeers(p.cfg, p.log)
 	}
 	// Gossip and the port need the tokens, and must follow their changes. Only a member with a replica changes them.
-	var opened atomic.Pointer[peering]
 	var witnessTLS *tls.Config
 	if p.cfg.Tokens != nil {
 		witnessTLS = p.cfg.Keyring.TLSForWitness(self)
 		p.tokens = datadir.NewTokenStore(dir.Path(), p.cfg.Tokens, p.cfg.Keyring, func() {
-			opened.Load().onTokensChanged()
+			p.onTokensChanged()
 			clients.closeUntrustedClients()
 		})
 	}
@@ -86,47 +82,36 @@ func openPeering(
 	if err := p.openGossip(roster); err != nil {
 		return nil, err
 	}
-	if p.local, err = p.newLocal(secure.Scheme, listeners[0].Addr(), roster, built); err != nil {
+	if p.local, err = p.newLocal(secure.Scheme, listeners[0].Addr(), roster); err != nil {
 		return nil, err
 	}
-	methods := append(peerMethods(built), cluster.Method(bugReportMethod, p.serveBugReport))
-	methods = append(methods, cluster.Method(viewMethod, p.monitor.serveView))
-	methods = append(methods, cluster.Method(sharedBackupMethod, built.serveSharedBackup))
+	image, copies := peer.ByteStream("Image", later.serveImage), peer.ByteStream("Copies", p.serveCopies)
 	p.port = peer.Open(peer.Config{
 		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
 		LocalAddr: chooseLocalAddr(p.cfg, p.log), Machine: p.cfg.Machine,
 		WitnessTLS: witnessTLS, ServeWitness: p.local.ServeWitness,
 		Self: p.local.Hello, Admit: p.admit, CheckAnswer: p.local.CheckRestore, Addresses: p.local.Addresses,
 		OnRefusal: p.local.HandleRefusal, OnReached: roster.NoteReached, Network: p.network,
-		Services:    p.local.Services(methods, p.imageStream(built), peer.ByteStream("Copies", p.serveCopies)),
-		ServeDirect: p.local.ServeDirect, OnPush: p.local.ReceivePush,
-		OnStreamBroken: func(member uint64) {
-			if s := built.Load(); s != nil {
-				p.life.goUntilStop(func() { s.node.CampaignIfEnded(p.life.stopping, member, p.port.Refuses) })
-			}
-		},
-		OnMistakenMember: p.onMistakenMember,
-		Notices:          &p.log.Notices, Logger: p.log.Logger,
+		Services: p.local.Services(p.methods(), image, copies), ServeDirect: p.local.ServeDirect,
+		OnPush: p.local.ReceivePush, OnStreamBroken: later.onStreamBroken, OnMistakenMember: p.onMistakenMember,
+		Notices: &p.log.Notices, Logger: p.log.Logger,
 	})
 	p.life.closeAt(stepDisconnect, p.port.Close)
 	p.local.SetPort(p.port)
-	opened.Store(p)
 	return p, nil
 }
 
 // admit implements peer.Config.Admit.
 func (p *peering) admit(h peer.Hello) *peer.Refusal {
 	refusal := p.local.Admit(h)
-	if r := p.replica.Load(); r != nil && refusal == nil {
-		r.node.NoteGreeting(h.ID)
+	if node := p.later.node.Load(); node != nil && refusal == nil {
+		node.NoteGreeting(h.ID)
 	}
 	return refusal
 }
 
 // newLocal returns this member as package cluster sees it. Other members reach it with scheme at addr.
-func (p *peering) newLocal(
-	scheme string, addr net.Addr, roster *cluster.Roster, built *builtServices,
-) (*cluster.Local, error) {
+func (p *peering) newLocal(scheme string, addr net.Addr, roster *cluster.Roster) (*cluster.Local, error) {
 	last, sole, err := raftfsm.LogIndexAndSole(p.dir.RaftLog())
 	if err != nil {
 		return nil, err
@@ -152,43 +137,29 @@ func (p *peering) newLocal(
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
 		KeyMemory:     c.Plan().Keys,
-		Health:        (&healthReader{peering: p, built: built, shared: settings.Compared(c.Config)}).health,
-		// Package cluster calls these only after setReplica.
-		KeyGuard:       func() *keymemory.Guard { return p.replica.Load().keyMemory },
-		DiskErr:        func() error { return p.replica.Load().diskErr() },
+		Health:        (&healthReader{peering: p, shared: settings.Compared(c.Config)}).health,
+		// Package cluster calls these only after SetNode.
+		KeyGuard:       func() *keymemory.Guard { return p.later.replica.Load().keyMemory },
+		DiskErr:        func() error { return p.later.replica.Load().diskErr() },
 		Data:           p.dataFacts,
 		K3s:            p.countK3s,
-		NoData:         func() bool { return p.replica.Load().isUnwritten() },
-		OnOtherCluster: func(other *cluster.Description) { p.replica.Load().onOtherCluster(other) },
+		NoData:         func() bool { return p.later.replica.Load().isUnwritten() },
+		OnOtherCluster: func(other *cluster.Description) { p.later.replica.Load().onOtherCluster(other) },
 		Backup: func() *cluster.BackupReport {
-			if s := built.Load(); s != nil {
+			if s := p.later.services.Load(); s != nil {
 				return s.backup.report()
 			}
 			return nil
 		},
 	}
 	cfg.Site = c.SiteSettings()
-	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.revision
+	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.later.revision
 	cfg.Site.OnNeighbour = p.onNeighbour
-	cfg.Site.WaitsForAuth = built.waitsForAuth
+	cfg.Site.WaitsForAuth = p.later.waitsForAuth
 	if p.tokens != nil { // else the interfaces must be nil
 		cfg.Tokens, cfg.WitnessKeys = p.tokens, c.Keyring
 	}
 	return cluster.New(cfg), nil
-}
-
-// revision returns that of the database, or 0 until it is open.
-func (p *peering) revision() int64 {
-	if store := p.store.Load(); store != nil {
-		return store.Rev()
-	}
-	return 0
-}
-
-// setReplica lets the other members use the raft log of this one, and tells them its state.
-func (p *peering) setReplica(r *replica) {
-	p.replica.Store(r)
-	p.local.SetNode(r.node)
 }
 
 // saveClusterIdentity saves what package cluster has changed in the identity. Package cluster makes one call at a
@@ -222,47 +193,22 @@ func chooseLocalAddr(c *settings.Start, log *finding.Log) netip.Addr {
 	return addr
 }
 
-// peerMethods returns the methods that other members call on the leader, and to compare their data.
-func peerMethods(built *builtServices) []grpc.MethodDesc {
+// methods returns the methods of the peer port, besides those of package cluster.
+func (p *peering) methods() []grpc.MethodDesc {
 	return []grpc.MethodDesc{
-		comparisonMethod(built, "Part", (*comparison).servePart),
-		comparisonMethod(built, "Rebuild", (*comparison).serveRebuild),
-		curvesMethod(built),
-		leaderMethod(built, "MemberAdd", (*api.Server).LeadMemberAdd),
-		leaderMethod(built, "MemberRemove", (*api.Server).LeadMemberRemove),
-		leaderMethod(built, "MemberUpdate", (*api.Server).LeadMemberUpdate),
-		leaderMethod(built, "MemberPromote", (*api.Server).LeadMemberPromote),
-		leaderMethod(built, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
-		leaderMethod(built, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
+		comparisonMethod(p.later, "Part", (*comparison).servePart),
+		comparisonMethod(p.later, "Rebuild", (*comparison).serveRebuild),
+		cluster.Method("Curves", p.later.serveCurves),
+		cluster.Method(bugReportMethod, p.serveBugReport),
+		cluster.Method(viewMethod, p.monitor.serveView),
+		cluster.Method(sharedBackupMethod, p.later.serveSharedBackup),
+		leaderMethod(p.later, "MemberAdd", (*api.Server).LeadMemberAdd),
+		leaderMethod(p.later, "MemberRemove", (*api.Server).LeadMemberRemove),
+		leaderMethod(p.later, "MemberUpdate", (*api.Server).LeadMemberUpdate),
+		leaderMethod(p.later, "MemberPromote", (*api.Server).LeadMemberPromote),
+		leaderMethod(p.later, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
+		leaderMethod(p.later, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
 	}
-}
-
-// imageStream describes the stream with which another member gets the database of this one.
-func (e *environment) imageStream(built *builtServices) grpc.StreamDesc {
-	return peer.ByteStream("Image", func(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
-		if s := built.Load(); s != nil {
-			e.paceCall(ctx)
-			return s.node.SendImage(ctx, index.Value, w)
-		}
-		return raftfsm.ErrStopped
-	})
-}
-
-// leaderMethod describes a method that returns an error if this member does not lead. It can be called before the
-// services are built, when the member does not lead either.
-func leaderMethod[Req any, PReq interface {
-	*Req
-	proto.Message
-}, Resp proto.Message](
-	built *builtServices, name string, fn func(*api.Server, context.Context, PReq) (Resp, error),
-) grpc.MethodDesc {
-	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
-		s := built.Load()
-		if s == nil || !s.node.Leading() {
-			return none, raftfsm.ErrNotLeader
-		}
-		return fn(s.api, ctx, r)
-	})
 }
 
 // comparisonMethod describes a method that returns an error until the services are built.
@@ -270,10 +216,10 @@ func comparisonMethod[Req any, PReq interface {
 	*Req
 	proto.Message
 }, Resp proto.Message](
-	built *builtServices, name string, fn func(*comparison, context.Context, PReq) (Resp, error),
+	later *laterParts, name string, fn func(*comparison, context.Context, PReq) (Resp, error),
 ) grpc.MethodDesc {
 	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
-		s := built.Load()
+		s := later.services.Load()
 		if s == nil {
 			return none, raftfsm.ErrStopped
 		}

@@ -54,16 +54,14 @@ type appliedState struct {
 	local          *cluster.Local
 	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
 	rulesChanged   chan struct{} // holds one: authentication may have been turned on or off
-	built          *builtServices
+	later          *laterParts
 	damageFound    chan *sqlstore.Damage // holds one
 }
 
 // openState opens the database.
-func openState(
-	p *peering, users *login.Authenticator, disks *diskspace.Monitor, built *builtServices,
-) (_ *appliedState, err error) {
+func openState(p *peering, users *login.Authenticator, disks *diskspace.Monitor) (_ *appliedState, err error) {
 	a := &appliedState{
-		environment: p.environment, login: users, disks: disks, local: p.local, built: built,
+		environment: p.environment, login: users, disks: disks, local: p.local, later: p.later,
 		membersChanged: make(chan struct{}, 1), damageFound: make(chan *sqlstore.Damage, 1),
 		rulesChanged: make(chan struct{}, 1),
 	}
@@ -89,7 +87,7 @@ func openState(
 		return nil, err
 	}
 	p.ownRows.Store(new(a.store.Source()))
-	p.store.Store(a.store)
+	a.later.store.Store(a.store)
 	a.life.callAt(stepEndWork, a.store.Interrupt)
 	a.life.closeAt(stepCloseFiles, a.store.Close)
 	disks.NoteChange() // there may be no reserve yet
@@ -97,7 +95,7 @@ func openState(
 	a.log.Debug("opened the database",
 		"revision", a.store.Rev(), "keys", st.Keys, "bytes", st.FileBytes, "took", time.Since(began))
 	a.hub = a.newHub()
-	a.lessor = lease.New(lease.Config{Revoke: a.revokeExpired, Extend: a.cfg.Election, Logger: a.log.Logger})
+	a.lessor = lease.New(lease.Config{Revoke: a.later.revokeExpired, Extend: a.cfg.Election, Logger: a.log.Logger})
 	return a, nil
 }
 
@@ -111,14 +109,6 @@ func (a *appliedState) newHub() *watch.Hub {
 	return hub
 }
 
-// revokeExpired returns an error until the services are built. The lessor then tries again.
-func (a *appliedState) revokeExpired(ctx context.Context, id int64) error {
-	if s := a.built.Load(); s != nil {
-		return s.api.RevokeExpired(ctx, id)
-	}
-	return raftfsm.ErrStopped
-}
-
 // wearOf returns a function that counts the writes of a layer.
 func (a *appliedState) wearOf(layer wear.LayerID) func(bytes, syncs int64) {
 	return func(bytes, syncs int64) { a.wear.Add(layer, bytes, syncs) }
@@ -129,7 +119,7 @@ func (a *appliedState) raftObserver() raftfsm.Observer {
 	o := a.metrics.RaftObserver()
 	o.LogWritten, o.ZerosUsed = a.wearOf(wear.Log), a.wearOf(wear.Zeros)
 	o.Batch = func(commits []*sqlstore.Commit, entryBytes int) {
-		if a.built.Load() != nil { // until then, the member replays what an earlier process has written
+		if a.later.services.Load() != nil { // until then, the member replays what an earlier process has written
 			a.wear.AddBatch(commits, entryBytes)
 		}
 	}
@@ -140,8 +130,8 @@ func (a *appliedState) raftObserver() raftfsm.Observer {
 func (a *appliedState) onDatabaseReplaced() {
 	a.hub.DatabaseReplaced()
 	a.wear.Add(wear.Snapshots, a.store.Stats().FileBytes, adoptionSyncs)
-	if s := a.built.Load(); s != nil {
-		a.metrics.Images.Received(s.node.Leader())
+	if node := a.later.node.Load(); node != nil {
+		a.metrics.Images.Received(node.Leader())
 	}
 }
 
@@ -169,7 +159,7 @@ func (a *appliedState) onEffects(e txn.Effects) {
 // withoutOldTokens removes login tokens that were issued before this start. They are in the log, but not how much
 // of their lifetime is left.
 func (a *appliedState) withoutOldTokens(changes []auth.TokenChange) []auth.TokenChange {
-	if len(changes) == 0 || a.built.caughtUp() != nil {
+	if len(changes) == 0 || a.later.caughtUp() != nil {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c auth.TokenChange) bool { return c.Token != "" })

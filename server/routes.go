@@ -54,15 +54,15 @@ func findRoute(requested string) (_ routeAccess, isFound bool) {
 
 // router applies routes to one port.
 type router struct {
-	built      *builtServices
+	later      *laterParts
 	onlyProbes bool
 	// early answers until the services are built. closed is for a caller who must wait until the member serves.
 	early, closed http.Handler
 }
 
-func newRouter(local *cluster.Local, built *builtServices, onlyProbes bool) *router {
+func newRouter(local *cluster.Local, later *laterParts, onlyProbes bool) *router {
 	return &router{
-		built: built, onlyProbes: onlyProbes,
+		later: later, onlyProbes: onlyProbes,
 		early:  ops.Early(local.WaitingFor, func(ctx context.Context) any { return local.Report(ctx) }),
 		closed: ops.Early(local.WaitingFor, func(context.Context) any { return waitingReport(local) }),
 	}
@@ -70,7 +70,7 @@ func newRouter(local *cluster.Local, built *builtServices, onlyProbes bool) *rou
 
 // ServeHTTP implements http.Handler.
 func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	s := rt.built.Load()
+	s := rt.later.services.Load()
 	access, isFound := findRoute(r.URL.Path)
 	isOnPort := access == forProbes || !rt.onlyProbes
 	needsRules := access == forUsers && !ops.IsLocal(r)

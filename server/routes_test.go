@@ -66,8 +66,7 @@ func TestRoutes(t *testing.T) {
 		cfg := newConfig(t)
 		cfg.Name, cfg.V2, cfg.AutoTLS, cfg.ClientTLS.ClientAuth = "board1", true, true, true
 		cfg.ListenClientURLs = []string{cfg.ListenClientURLs[0], strings.Replace(freeURL(t), "http:", "https:", 1)}
-		m, built := start(t, cfg), new(builtServices)
-		built.Store(m.services)
+		m := start(t, cfg)
 		m.put("k", "v")
 		add := &pb.AuthUserAddRequest{Name: "alice", Password: "pw"}
 		mustDo(t, errorOf(pb.NewAuthClient(m.conn).UserAdd(t.Context(), add)))
@@ -77,13 +76,13 @@ func TestRoutes(t *testing.T) {
 				t.Errorf("routeProbes lacks %s", route)
 			}
 			for _, p := range routeProbes[route] {
-				serving := p.callers(newRouter(m.local, built, false))
-				starting := p.callers(newRouter(m.local, new(builtServices), false))
+				serving := p.callers(newRouter(m.local, &m.Server.later, false))
+				starting := p.callers(newRouter(m.local, new(laterParts), false))
 				if serving != p.serving || starting != p.starting {
 					t.Errorf("%+v: got %q, and %q during the start", p, serving, starting)
 				}
 				p.text = "not found"
-				got := p.callers(newRouter(m.local, new(builtServices), true))
+				got := p.callers(newRouter(m.local, new(laterParts), true))
 				if (got == "") != (access == forProbes) {
 					t.Errorf("on the port for metrics, %q do not find %s", got, p.request)
 				}

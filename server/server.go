@@ -39,7 +39,9 @@ type Server struct {
 	dir           *datadir.Dir
 	disks         *diskspace.Monitor
 	peering       *peering
-	built         builtServices
+	services      *services
+
+	later laterParts // for the parts that answer before services exist
 }
 
 // environment has what all parts of a member use. It leads to no other part.
@@ -131,7 +133,7 @@ func (s *Server) listen(context.Context) (err error) {
 		return err
 	}
 	s.login, err = login.Open(s.cfg.Login, func(ctx context.Context, index uint64) error {
-		return s.built.Load().store.WaitApplied(ctx, index) // only the services check tokens
+		return s.later.store.Load().WaitApplied(ctx, index) // only the services check tokens
 	})
 	if err != nil {
 		return err
@@ -212,10 +214,10 @@ func (s *Server) findInitialMembers(ctx context.Context) error {
 
 // openPeers opens gossip, the port for other members and the admin socket.
 func (s *Server) openPeers(context.Context) (err error) {
-	if s.peering, err = openPeering(s.environment, s.dir, s.peerListeners, s.ports, &s.built); err != nil {
+	if s.peering, err = openPeering(s.environment, s.dir, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
-	admin := &adminServer{s.environment, s.peering.local, &s.built, &s.ports.console}
+	admin := &adminServer{s.environment, s.peering.local, &s.later, &s.ports.console}
 	admin.serve(s.dir.Path())
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
@@ -227,7 +229,7 @@ func (s *Server) openPeers(context.Context) (err error) {
 }
 
 func (s *Server) openHTTP(context.Context) error {
-	s.ports.serve(s.peering.local, &s.built)
+	s.ports.serve(s.peering.local, &s.later)
 	return nil
 }
 
@@ -241,7 +243,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	state, err := openState(s.peering, s.login, s.disks, &s.built)
+	state, err := openState(s.peering, s.login, s.disks)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
 		return s.peering.healAtStart(ctx, err, false, s.disks)
 	}
@@ -260,15 +262,16 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.peering.setReplica(r)
-	all, err := newServices(r, s.peering, s.ports.grpcPort)
-	if err != nil {
+	s.later.node.Store(r.node)
+	s.later.replica.Store(r)
+	s.peering.local.SetNode(r.node) // the other members can now use the raft log of this one
+	if s.services, err = newServices(r, s.peering, s.ports.grpcPort); err != nil {
 		return err
 	}
-	if err := all.runBackground(s.peering); err != nil {
+	if err := s.services.runBackground(s.peering); err != nil {
 		return err
 	}
-	s.built.Store(all)
+	s.later.services.Store(s.services)
 	close(s.life.built)
 	return nil
 }
@@ -277,7 +280,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 // addresses.
 func (s *Server) awaitReady(ctx context.Context) error {
 	return s.life.runStage(ctx, func(ctx context.Context) error {
-		if err := s.built.Load().awaitLeader(ctx); err != nil {
+		if err := s.services.awaitLeader(ctx); err != nil {
 			return err
 		}
 		if err := s.peering.local.WaitReported(ctx); err != nil {
@@ -290,13 +293,12 @@ func (s *Server) awaitReady(ctx context.Context) error {
 // awaitPlace waits until a member that replaces a voter has taken its place. Operators replace the next member as soon
 // as this one answers.
 func (s *Server) awaitPlace(ctx context.Context) error {
-	return s.life.awaitStage(ctx, func() bool { return !s.built.Load().isReplacing() })
+	return s.life.awaitStage(ctx, func() bool { return !s.services.isReplacing() })
 }
 
 // serve starts to serve all requests.
 func (s *Server) serve() {
-	all := s.built.Load()
-	all.serveGRPC()
+	s.services.serveGRPC()
 	close(s.life.serving)
 	if !testing.Testing() { // the process of a test has many members
 		if err := memtune.ReleaseMemory(); err != nil {
@@ -304,8 +306,8 @@ func (s *Server) serve() {
 		}
 	}
 	s.log.Info("ready to serve client requests",
-		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(all.clusterID()),
-		"name", all.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", all.store.Rev())
+		"member", s.dir.Identity().MemberID, "cluster", datadir.FormatID(s.services.clusterID()),
+		"name", s.peering.local.Hello().Name, "client-urls", s.cfg.ListenClientURLs, "revision", s.later.revision())
 }
 
 // Stop stops the member: it hands over the leadership, ends streams, waits a moment for running requests, writes what
@@ -318,7 +320,7 @@ func (s *Server) Failed() <-chan error { return s.life.failed }
 
 // Alive returns nil while the member makes progress, else an error that says what does not. It must be called
 // repeatedly by one goroutine.
-func (s *Server) Alive(ctx context.Context) error { return s.built.Load().liveness.Check(ctx) }
+func (s *Server) Alive(ctx context.Context) error { return s.services.liveness.Check(ctx) }
 
 // Reload reads the files of TLS again. If one cannot be read, the member keeps using the earlier content, and
 // Reload returns an error.

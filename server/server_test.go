@@ -109,7 +109,7 @@ func connect(t testing.TB, s *Server) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &member{Server: s, services: s.built.Load(), t: t, conn: conn, kv: pb.NewKVClient(conn)}
+	m := &member{Server: s, services: s.services, t: t, conn: conn, kv: pb.NewKVClient(conn)}
 	m.replica, m.dir = m.services.replica, s.dir
 	t.Cleanup(func() {
 		_ = conn.Close()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,18 +36,6 @@ type services struct {
 	liveness   *liveness.Checker
 	comparison *comparison
 	backup     *continuousBackup
-}
-
-// builtServices is nil until the services are built and run. The ports open long before, and all that answers on them
-// finds the services here.
-type builtServices struct{ atomic.Pointer[services] }
-
-// caughtUp returns nil until the member has applied everything that was committed before it started.
-func (b *builtServices) caughtUp() *services {
-	if s := b.Load(); s != nil && wait.IsClosed(s.node.Ready()) {
-		return s
-	}
-	return nil
 }
 
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.

@@ -28,8 +28,8 @@ import (
 const sharedBackupMethod = "SharedBackup"
 
 // serveSharedBackup implements sharedBackupMethod.
-func (b *builtServices) serveSharedBackup(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-	s := b.Load()
+func (l *laterParts) serveSharedBackup(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+	s := l.services.Load()
 	if s == nil {
 		return nil, errInNoCluster
 	}
@@ -109,7 +109,7 @@ func (b *continuousBackup) isRehearsalWith(s sharedbackup.State) bool {
 // shareBackup implements Admin.ShareBackup.
 func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
 	a.action(func(ctx context.Context) error {
-		s, flags := a.built.caughtUp(), r.URL.Query()["flag"]
+		s, flags := a.later.caughtUp(), r.URL.Query()["flag"]
 		if s == nil || s.backup.own.Place == "" && flags == nil {
 			return errors.New("the member does not serve, or runs without --backup")
 		}

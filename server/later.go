@@ -1,0 +1,137 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"limpet/api"
+	"limpet/cluster"
+	"limpet/internal/wait"
+	"limpet/raftfsm"
+	"limpet/sqlstore"
+)
+
+// confirmTimeout limits how long a flush waits for the leader to confirm that the member is up to date. After that, the
+// member writes what it has.
+const confirmTimeout = 2 * time.Second
+
+var errInNoCluster = errors.New("this member is not in a cluster yet")
+
+// laterParts has the parts that open after the member has begun to answer, in their order. Each is nil until it is
+// open, and is stored once. A part that opens earlier finds them only here: it calls a method below, which says what
+// the answer is meanwhile, or it gets the Load of one field.
+type laterParts struct {
+	store    atomic.Pointer[sqlstore.Store]
+	node     atomic.Pointer[raftfsm.Node]
+	replica  atomic.Pointer[replica]
+	services atomic.Pointer[services] // stored when their background work runs
+}
+
+// caughtUp returns nil until the member has applied everything that was committed before it started.
+func (l *laterParts) caughtUp() *services {
+	if s := l.services.Load(); s != nil && wait.IsClosed(s.node.Ready()) {
+		return s
+	}
+	return nil
+}
+
+// waitsForAuth is holdsClients for a member that has caught up. Until then, authentication may still arrive.
+func (l *laterParts) waitsForAuth() bool {
+	s := l.caughtUp()
+	return s != nil && s.auth.holdsClients()
+}
+
+// revision returns that of the database, or 0 until it is open.
+func (l *laterParts) revision() int64 {
+	if store := l.store.Load(); store != nil {
+		return store.Rev()
+	}
+	return 0
+}
+
+// revokeExpired returns an error until the services are built. The lessor then tries again.
+func (l *laterParts) revokeExpired(ctx context.Context, id int64) error {
+	if s := l.services.Load(); s != nil {
+		return s.api.RevokeExpired(ctx, id)
+	}
+	return raftfsm.ErrStopped
+}
+
+// onStreamBroken implements peer.Config.OnStreamBroken.
+func (l *laterParts) onStreamBroken(member uint64) {
+	if s := l.services.Load(); s != nil {
+		s.life.goUntilStop(func() { s.node.CampaignIfEnded(s.life.stopping, member, s.port.Refuses) })
+	}
+}
+
+// serveImage sends the database of this member to another one.
+func (l *laterParts) serveImage(ctx context.Context, index *wrapperspb.UInt64Value, w io.Writer) error {
+	if s := l.services.Load(); s != nil {
+		s.paceCall(ctx)
+		return s.node.SendImage(ctx, index.Value, w)
+	}
+	return raftfsm.ErrStopped
+}
+
+// serveCurves gives the console of another member the points of this member's charts.
+func (l *laterParts) serveCurves(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+	s := l.services.Load()
+	if s == nil || s.console == nil {
+		return nil, errors.New("the console of this member is off")
+	}
+
+	curves, err := s.console.Curves()
+	return wrapperspb.Bytes(curves), err
+}
+
+// leaveCluster removes this member from its cluster for good. Then the member stops.
+func (l *laterParts) leaveCluster(ctx context.Context) error {
+	s := l.services.Load()
+	if s == nil {
+		return errInNoCluster
+	}
+	if len(s.node.Membership().Boards()) == 1 {
+		return ErrOnlyMember
+	}
+
+	_, err := s.api.RemoveMember(ctx, &pb.MemberRemoveRequest{ID: s.self})
+	return err
+}
+
+// flush writes everything that the member has in memory to its database.
+func (l *laterParts) flush(ctx context.Context) error {
+	s := l.services.Load()
+	if s == nil {
+		return errInNoCluster
+	}
+
+	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)
+	_ = s.api.LinearizableRead(confirm)
+	cancel()
+	return s.store.WaitDurable(ctx, s.store.Applied())
+}
+
+// leaderMethod describes a method that returns an error if this member does not lead. It can be called before the
+// services are built, when the member does not lead either.
+func leaderMethod[Req any, PReq interface {
+	*Req
+	proto.Message
+}, Resp proto.Message](
+	later *laterParts, name string, fn func(*api.Server, context.Context, PReq) (Resp, error),
+) grpc.MethodDesc {
+	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
+		s := later.services.Load()
+		if s == nil || !s.node.Leading() {
+			return none, raftfsm.ErrNotLeader
+		}
+		return fn(s.api, ctx, r)
+	})
+}
