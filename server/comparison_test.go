@@ -18,7 +18,9 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/scrub"
 	"limpet/server/datadir"
+	"limpet/server/internal/repair"
 	"limpet/sqlstore"
+	"limpet/testlog"
 	"limpet/testtime"
 )
 
@@ -126,7 +128,7 @@ func testTwoMembersDiffer(t *testing.T) {
 func TestNoSpaceForARebuild(t *testing.T) { simulate(t, testNoSpaceForARebuild) }
 
 func testNoSpaceForARebuild(t *testing.T) {
-	var logged strings.Builder
+	logged := new(testlog.Buffer)
 	cfg := newConfig(t)
 	settings.HooksOf(&cfg).SpaceOf = func(string) (fileutil.Space, error) {
 		return fileutil.Space{Total: 1 << 30, Free: 22 << 20}, nil // 2 MiB more than must stay free
@@ -138,13 +140,14 @@ func testNoSpaceForARebuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	testtime.Until(t, "the size of the database to be up to date", func() bool { return m.store.Stats().FileBytes > 2<<20 })
-	log := &finding.Log{Logger: slog.New(slog.NewTextHandler(&logged, nil))}
-	state := &appliedState{environment: &environment{log: log}, store: m.store, disks: m.disks}
-	c := &comparison{&replica{appliedState: state, node: m.node}, make(chan uint64)}
+	withLog := m.peering.comparison.Config
+	withLog.Log = &finding.Log{Logger: slog.New(slog.NewTextHandler(logged, nil))}
+	c := repair.NewComparison(withLog)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { defer close(done); c.runRebuilds(ctx) }()
-	c.rebuildFrom <- 1
+	go func() { defer close(done); c.RunRebuilds(ctx) }()
+	mustDo(t, c.Rebuild(ctx, m.self, 1))
+	testtime.Until(t, "an error in the log", func() bool { return logged.Has("level=ERROR") })
 	cancel()
 	<-done
 	if !strings.Contains(logged.String(), "too full for a good copy") || m.node.Rebuilding() {
@@ -160,12 +163,12 @@ func testPartOfAnotherHistory(t *testing.T) {
 	m := start(t, newConfig(t))
 	rev := m.put("k", "v")
 	q := scrub.Question{Index: m.store.Applied(), Rev: rev, Through: rev}
-	same, err := m.comparison.hashPart(t.Context(), q)
+	same, err := m.peering.comparison.Ask(t.Context(), m.self, q)
 	if err != nil || len(same.Sum) == 0 {
 		t.Fatalf("the same revision: got %+v, %v; want a hash", same, err)
 	}
 	q.Rev, q.Through = rev+1, rev+1
-	if a, err := m.comparison.hashPart(t.Context(), q); err != nil || len(a.Sum) > 0 || a.Damage != "" {
+	if a, err := m.peering.comparison.Ask(t.Context(), m.self, q); err != nil || len(a.Sum) > 0 || a.Damage != "" {
 		t.Errorf("one more revision: got %+v, %v; want an answer without a hash", a, err)
 	}
 }

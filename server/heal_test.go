@@ -23,6 +23,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
+	"limpet/server/internal/repair"
 	"limpet/sqlstore"
 	"limpet/testlog"
 	"limpet/testtime"
@@ -356,7 +357,7 @@ func testLongWaitForAGoodDatabase(t *testing.T) {
 	startAll(t, cfgs[1:]...)
 	select {
 	case err := <-ended:
-		if !errors.Is(err, errStartAgain) {
+		if !errors.Is(err, repair.ErrStartAgain) {
 			t.Errorf("got %v, want a repair", err)
 		}
 	case <-time.After(time.Minute):

@@ -17,7 +17,7 @@ func testRenewalsAreHeldAfterARepair(t *testing.T) {
 	cfg := newConfig(t)
 	cfg.HoldRenewals = "900ms"
 	m := start(t, cfg)
-	m.noteDamage(&sqlstore.Damage{Err: errors.New("a bad page")})
+	m.peering.repair.NoteDamage(&sqlstore.Damage{Err: errors.New("a bad page")})
 	time.Sleep(time.Minute)
 	rev := m.put("lease", string(kubeleasetest.Value("a", 15, 0)))
 	put := &pb.PutRequest{Key: []byte("lease"), Value: kubeleasetest.Value("a", 15, 1)}

@@ -13,6 +13,7 @@ import (
 	"limpet/internal/damage"
 	"limpet/internal/testbed/sim"
 	"limpet/server/datadir"
+	"limpet/server/internal/repair"
 	"limpet/testtime"
 )
 
@@ -185,7 +186,8 @@ func testJoinAsEmptyNamesItsPlace(t *testing.T) {
 	for _, name := range []string{"second", "third"} {
 		cfg, old := m.cfg.Config, m.dir.Identity()
 		m.stop()
-		if !Rejoins(&joinAsEmptyError{old.Cluster(), errors.New("no vote")}, cfg, slog.New(slog.DiscardHandler)) {
+		lostVote := &repair.JoinAsEmptyError{Cluster: old.Cluster(), Cause: errors.New("no vote")}
+		if !Rejoins(lostVote, cfg, slog.New(slog.DiscardHandler)) {
 			t.Fatal("the member does not start again")
 		}
 		cfg.Name, cfg.ListenPeerURLs = name, []string{freeURL(t)}

@@ -23,7 +23,7 @@ import (
 // offeredValues returns what the own sources of a member have for a key and its revision, or their errors.
 func (m *member) offeredValues(key string, rev int64) (all []string) {
 	ctx, id := m.t.Context(), sqlstore.MakeID(rev, 0)
-	for source := range m.ownSources(ctx, m.Server.dir) {
+	for source := range m.peering.repair.OwnSources(ctx) {
 		var values []string
 		var err error
 		if source.Values != nil {

@@ -2,14 +2,12 @@ package server
 
 import (
 	"cmp"
-	"context"
 	"crypto/tls"
 	"net"
 	"net/netip"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 
 	"limpet/api"
 	"limpet/api/ops"
@@ -24,13 +22,15 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
-	"limpet/sqlstore"
+	"limpet/server/internal/diskspace"
+	"limpet/server/internal/repair"
 )
 
 // peering connects a member with the others. It answers them before the member is in a cluster.
 type peering struct {
 	*environment
 	dir             *datadir.Dir
+	disks           *diskspace.Monitor
 	events          *events.Log
 	monitor         *monitor
 	kubeServers     kubeservers.Tracker
@@ -44,18 +44,20 @@ type peering struct {
 	port            *peer.Port
 	opening         chan struct{} // closed when openPeering returns; gossip runs before that
 	later           *laterParts
-	hasOtherHistory atomic.Bool   // see warnOfOtherHistory
-	replaying       chan struct{} // of capacity 1; full while a logReplay runs
-	// ownRows has what this member gives others of its database: the open store, or the remains of a damaged file.
-	ownRows atomic.Pointer[sqlstore.Source]
+	hasOtherHistory atomic.Bool // see repair.WarnOfOtherHistory
+
+	// These parts answer other members, too.
+	repair     *repair.Repairer
+	comparison *repair.Comparison
 }
 
 // openPeering opens gossip, and serves other members on the listeners.
 func openPeering(
-	env *environment, dir *datadir.Dir, listeners []net.Listener, clients *clientPorts, later *laterParts,
+	env *environment, dir *datadir.Dir, disks *diskspace.Monitor, listeners []net.Listener, clients *clientPorts,
+	later *laterParts,
 ) (*peering, error) {
-	p := &peering{environment: env, dir: dir, later: later, gossipChanged: make(chan struct{}, 1)}
-	p.opening, p.replaying = make(chan struct{}), make(chan struct{}, 1)
+	p := &peering{environment: env, dir: dir, disks: disks, later: later, gossipChanged: make(chan struct{}, 1)}
+	p.opening = make(chan struct{})
 	defer close(p.opening)
 	p.openEvents()
 	p.monitor = newMonitor(env, p.events)
@@ -85,7 +87,8 @@ func openPeering(
 	if p.local, err = p.newLocal(secure.Scheme, listeners[0].Addr(), roster); err != nil {
 		return nil, err
 	}
-	image, copies := peer.ByteStream("Image", later.serveImage), peer.ByteStream("Copies", p.serveCopies)
+	p.openRepair()
+	image, copies := peer.ByteStream("Image", later.serveImage), peer.ByteStream("Copies", p.repair.ServeCopies)
 	p.port = peer.Open(peer.Config{
 		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
 		LocalAddr: chooseLocalAddr(p.cfg, p.log), Machine: p.cfg.Machine,
@@ -99,6 +102,17 @@ func openPeering(
 	p.life.closeAt(stepDisconnect, p.port.Close)
 	p.local.SetPort(p.port)
 	return p, nil
+}
+
+// openRepair builds the parts that repair and compare the data.
+func (p *peering) openRepair() {
+	cfg := repair.Config{
+		Settings: p.cfg, Log: p.log, Dir: p.dir, Damage: p.damage, Disks: p.disks, Local: p.local,
+		Store: p.later.store.Load, Node: p.later.node.Load, AnsweringBoards: p.answeringBoards, Pace: p.paceCall,
+		RunStage: p.life.runStage, Fail: p.life.fail,
+		CloseAtStop: func(closer func() error) { p.life.closeAt(stepCloseFiles, closer) },
+	}
+	p.repair, p.comparison = repair.New(cfg), repair.NewComparison(cfg)
 }
 
 // admit implements peer.Config.Admit.
@@ -196,8 +210,8 @@ func chooseLocalAddr(c *settings.Start, log *finding.Log) netip.Addr {
 // methods returns the methods of the peer port, besides those of package cluster.
 func (p *peering) methods() []grpc.MethodDesc {
 	return []grpc.MethodDesc{
-		comparisonMethod(p.later, "Part", (*comparison).servePart),
-		comparisonMethod(p.later, "Rebuild", (*comparison).serveRebuild),
+		cluster.Method("Part", p.comparison.ServePart),
+		cluster.Method("Rebuild", p.comparison.ServeRebuild),
 		cluster.Method("Curves", p.later.serveCurves),
 		cluster.Method(bugReportMethod, p.serveBugReport),
 		cluster.Method(viewMethod, p.monitor.serveView),
@@ -209,22 +223,6 @@ func (p *peering) methods() []grpc.MethodDesc {
 		leaderMethod(p.later, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
 		leaderMethod(p.later, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
 	}
-}
-
-// comparisonMethod describes a method that returns an error until the services are built.
-func comparisonMethod[Req any, PReq interface {
-	*Req
-	proto.Message
-}, Resp proto.Message](
-	later *laterParts, name string, fn func(*comparison, context.Context, PReq) (Resp, error),
-) grpc.MethodDesc {
-	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
-		s := later.services.Load()
-		if s == nil {
-			return none, raftfsm.ErrStopped
-		}
-		return fn(s.comparison, ctx, r)
-	})
 }
 
 // specificAddresses returns the IP addresses and ports of listeners, loopback last; none if one listens on all.

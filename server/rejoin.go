@@ -9,10 +9,12 @@ import (
 	"net/http"
 	"slices"
 
+	"limpet/internal/damage"
 	"limpet/internal/member/settings"
 	"limpet/internal/site"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
+	"limpet/server/internal/repair"
 )
 
 // ErrRejoin means that a member stops because Rejoin was called. Rejoins sets its data aside.
@@ -106,4 +108,17 @@ func (a *adminServer) rejoin(w http.ResponseWriter, r *http.Request) {
 	if http.NewResponseController(w).Flush() == nil {
 		a.life.fail(asked)
 	}
+}
+
+// prepareJoinAsEmpty gives the data directory a new identity, and reports whether that has worked.
+func prepareJoinAsEmpty(e *repair.JoinAsEmptyError, dataDir string, log *slog.Logger) bool {
+	folder, err := setAside(datadir.OpenDamaged, dataDir, func(d *datadir.Dir) (string, error) {
+		return d.ReplaceMember(e.Cluster, damage.OpenHistory(dataDir, log))
+	})
+	if err != nil {
+		log.Error("the damaged data cannot be set aside", "error", err)
+		return false
+	}
+	log.Warn("this member joins its cluster again without data; its old data is kept", "folder", folder)
+	return true
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,7 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/repair"
 	"limpet/sqlstore"
 	"limpet/txn"
 	"limpet/watch"
@@ -55,42 +57,39 @@ type appliedState struct {
 	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
 	rulesChanged   chan struct{} // holds one: authentication may have been turned on or off
 	later          *laterParts
-	damageFound    chan *sqlstore.Damage // holds one
 }
 
 // openState opens the database.
-func openState(p *peering, users *login.Authenticator, disks *diskspace.Monitor) (_ *appliedState, err error) {
+func openState(p *peering, users *login.Authenticator) (_ *appliedState, err error) {
 	a := &appliedState{
-		environment: p.environment, login: users, disks: disks, local: p.local, later: p.later,
-		membersChanged: make(chan struct{}, 1), damageFound: make(chan *sqlstore.Damage, 1),
-		rulesChanged: make(chan struct{}, 1),
+		environment: p.environment, login: users, disks: p.disks, local: p.local, later: p.later,
+		membersChanged: make(chan struct{}, 1), rulesChanged: make(chan struct{}, 1),
 	}
 	began, self := time.Now(), p.dir.Identity().Member()
 	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
 		return nil, err
 	}
-	p.warnOfOtherHistory()
+	p.hasOtherHistory.Store(repair.WarnOfOtherHistory(p.dir, p.log))
 	observe := a.metrics.StoreObserver()
-	observe.Failed, observe.Damage = disks.NoteChange, a.noteDamage
+	observe.Failed, observe.Damage = a.disks.NoteChange, p.repair.NoteDamage
 	observe.WALWritten, observe.Checkpointed = a.wearOf(wear.Database), a.wearOf(wear.Checkpoints)
 	observe.Rewritten = a.wearOf(wear.Snapshots)
 	p.showDisksToMeter()
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		MemoryBytes: a.cfg.Plan().Store,
 		Path:        p.dir.Database(), Owner: self, JournalBytes: journalBytes(a.cfg.Backup),
-		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.goodCopies,
+		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.repair.GoodCopies,
 		ShrinkAbove:  settings.NearlyFull(a.cfg.QuotaBytes),
 		Heartbeats:   kubernetesHeartbeats(),
-		OtherMembers: p.otherBoards, IsAlone: p.isSoleMember, LastReturn: p.lastReturn,
+		OtherMembers: p.repair.OtherBoards, IsAlone: p.isSoleMember, LastReturn: p.lastReturn,
 	})
 	if err != nil {
 		return nil, err
 	}
-	p.ownRows.Store(new(a.store.Source()))
 	a.later.store.Store(a.store)
 	a.life.callAt(stepEndWork, a.store.Interrupt)
 	a.life.closeAt(stepCloseFiles, a.store.Close)
-	disks.NoteChange() // there may be no reserve yet
+	a.disks.NoteChange() // there may be no reserve yet
 	st := a.store.Stats()
 	a.log.Debug("opened the database",
 		"revision", a.store.Rev(), "keys", st.Keys, "bytes", st.FileBytes, "took", time.Since(began))
@@ -210,8 +209,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		OnCommit: a.hub.Notify, OnJump: a.onDatabaseReplaced, OnEffects: a.onEffects, OnLeader: a.onLeading,
 		OnNewLeader: func(uint64) { a.metrics.LeaderChanged() }, OnBroken: a.onBroken, Damage: a.damage,
 		BeforeLoss: func(refusal error, isEnough func(term, index uint64) bool) error {
-			p.noteDamagedLog(a.store.Applied())
-			return p.awaitBoardWithLog(ctx, refusal, isEnough)
+			return p.repair.AwaitBoardWithLog(ctx, refusal, isEnough)
 		},
 		V2EventBytes:   keymemory.V2EventBytes(c.Plan().Keys),
 		MemoryBytes:    c.Plan().Store / 4,
@@ -220,7 +218,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 		MayHaveVoted:   p.dir.Identity().HasLog && p.local.KnowsOtherBoards(),
 	})
 	if errors.Is(err, raftfsm.ErrVoteLost) {
-		return nil, p.joinAsEmpty(ctx, err)
+		return nil, p.repair.JoinAsEmpty(ctx, err)
 	}
 	if err != nil {
 		return nil, err
@@ -310,4 +308,12 @@ func (r *replica) compact(ctx context.Context, rev int64) error {
 		return nil
 	}
 	return err
+}
+
+// onBroken stops a member whose raft node cannot go on. After damage it starts again, and HealAtStart meets the same.
+func (e *environment) onBroken(err error) {
+	if errors.Is(err, sqlstore.ErrUnreadable) {
+		err = fmt.Errorf("%w: %w", repair.ErrStartAgain, err)
+	}
+	e.life.fail(err)
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -57,8 +56,6 @@ type environment struct {
 	uploaded atomic.Int64 // bytes of backups and snapshots that went to other machines; see socket.WithCounter
 
 	recentLog *bugreport.RecentLog
-
-	snapshotContents sync.Map // see offline.OwnCopies.Contents
 }
 
 // dirPreparer has the stages of a start that change the data directory before it is opened.
@@ -214,7 +211,7 @@ func (s *Server) findInitialMembers(ctx context.Context) error {
 
 // openPeers opens gossip, the port for other members and the admin socket.
 func (s *Server) openPeers(context.Context) (err error) {
-	if s.peering, err = openPeering(s.environment, s.dir, s.peerListeners, s.ports, &s.later); err != nil {
+	if s.peering, err = openPeering(s.environment, s.dir, s.disks, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
 	admin := &adminServer{s.environment, s.peering.local, &s.later, &s.ports.console}
@@ -237,15 +234,15 @@ func (s *Server) openHTTP(context.Context) error {
 // services.
 func (s *Server) enterCluster(ctx context.Context) error {
 	if err := s.dir.LostIdentity(); err != nil {
-		return s.peering.joinAsEmpty(ctx, err)
+		return s.peering.repair.JoinAsEmpty(ctx, err)
 	}
 	start, err := runUntilFailure(ctx, s.life, s.peering.local.Enter)
 	if err != nil {
 		return err
 	}
-	state, err := openState(s.peering, s.login, s.disks)
+	state, err := openState(s.peering, s.login)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.healAtStart(ctx, err, false, s.disks)
+		return s.peering.repair.HealAtStart(ctx, err, false)
 	}
 	if err != nil {
 		return err
@@ -257,7 +254,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	}
 	r, err := openReplica(ctx, state, s.peering, start)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.healAtStart(ctx, err, true, s.disks)
+		return s.peering.repair.HealAtStart(ctx, err, true)
 	}
 	if err != nil {
 		return err

@@ -25,24 +25,22 @@ type services struct {
 	*replica
 	auth authGuard
 
-	api        *api.Server
-	streams    *api.Streams
-	grpc       grpcServer
-	inPlace    *api.InPlace // nil with grpc-go's server
-	grpcPort   *clientport.Port
-	console    *console.Console // nil: it is off
-	pages      http.Handler     // of the client port
-	probes     http.Handler     // of the port for metrics
-	liveness   *liveness.Checker
-	comparison *comparison
-	backup     *continuousBackup
+	api      *api.Server
+	streams  *api.Streams
+	grpc     grpcServer
+	inPlace  *api.InPlace // nil with grpc-go's server
+	grpcPort *clientport.Port
+	console  *console.Console // nil: it is off
+	pages    http.Handler     // of the client port
+	probes   http.Handler     // of the port for metrics
+	liveness *liveness.Checker
+	backup   *continuousBackup
 }
 
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
 	s := &services{
 		replica: r, auth: authGuard{r}, grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
-		comparison: &comparison{replica: r, rebuildFrom: make(chan uint64, 1)},
 	}
 	s.liveness = &liveness.Checker{
 		CheckRaft: r.node.CheckRaftLoop, Progress: r.node.LocalProgress, DiskErr: r.diskErr,
@@ -155,9 +153,9 @@ func (s *services) runBackground(p *peering) error {
 	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
 	run(s.local.CallWitness)
 	run(s.auth.keepMark)
-	run(s.comparison.runRebuilds)
-	run(func(ctx context.Context) { s.runScrub(ctx, p.tokens) })
-	run(func(ctx context.Context) { s.keepHealed(ctx, p) })
+	run(p.comparison.RunRebuilds)
+	run(func(ctx context.Context) { p.repair.Scrub(ctx, p.tokens, s.clusterID) })
+	run(func(ctx context.Context) { p.repair.KeepHealed(ctx, p.comparison, s.handOver) })
 	if s.console != nil {
 		run(s.console.Run)
 	}
@@ -165,7 +163,7 @@ func (s *services) runBackground(p *peering) error {
 		run(s.inPlace.Run)
 	}
 	if s.cfg.CompareEvery > 0 {
-		run(s.comparison.run)
+		run(p.comparison.Run)
 	}
 	if p.gossip != nil {
 		run(p.closeMovedConnections)

@@ -11,9 +11,14 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/offline"
+	"limpet/server/internal/repair"
 	"limpet/sqlstore"
 	"limpet/trust"
 )
+
+// ErrRebuilt means that a member stopped after it had received the database of another one, since its own was wrong.
+// When it starts again, it uses the new one. Rejoins returns true for it.
+var ErrRebuilt = repair.ErrRebuilt
 
 // ErrAdoptAtStart means that a member stopped after it had received the leader's database, since it has no memory for
 // both the old keys and the new ones. When it starts again, it uses the new database. Rejoins returns true for it.
@@ -42,7 +47,7 @@ func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAut
 
 // restartErrors are the errors after which a member starts again with its data directory as it is.
 var restartErrors = []error{
-	ErrRebuilt, errStartAgain, errDataWritten, raftfsm.ErrRepairAtStart, ErrAdoptAtStart, cluster.ErrSuperseded,
+	ErrRebuilt, repair.ErrStartAgain, errDataWritten, raftfsm.ErrRepairAtStart, ErrAdoptAtStart, cluster.ErrSuperseded,
 }
 
 // Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
@@ -54,8 +59,8 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if asked, ok := errors.AsType[*rejoinError](err); ok {
 		return asked.prepare(cfg.DataDir, log)
 	}
-	if asEmpty, ok := errors.AsType[*joinAsEmptyError](err); ok {
-		return asEmpty.prepare(cfg.DataDir, log)
+	if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
+		return prepareJoinAsEmpty(asEmpty, cfg.DataDir, log)
 	}
 	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) ||
 		!settings.Inspect(cfg).UsesGossip() {

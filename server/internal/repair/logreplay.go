@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ var errNoBase = errors.New("the raft log starts neither from an empty database n
 // logReplay builds the database of a sole member a second time, from a snapshot or from nothing. Only that finds the
 // rows of a lost page in the log: a command does not say whether it has succeeded, nor with which revision.
 type logReplay struct {
-	*peering
+	*Repairer
 	index uint64          // the raft index of the damaged database; 0 if that is lost
 	rev   int64           // its revision; without index, the lowest possible one
 	own   sqlstore.Source // its good rows
@@ -34,33 +34,33 @@ type logReplay struct {
 }
 
 // yieldReplayed yields the rows that the log gives for the open database.
-func (p *peering) yieldReplayed(ctx context.Context, store *sqlstore.Store, yield func(sqlstore.Source) bool) {
-	r := logReplay{peering: p, own: store.Source()}
-	r.index, r.rev = store.Newest()
-	r.use = func(replayed *sqlstore.Store) error {
-		yield(offline.UnlessContradicted(replayed.Source(), r.own))
+func (r *Repairer) yieldReplayed(ctx context.Context, store *sqlstore.Store, yield func(sqlstore.Source) bool) {
+	replay := logReplay{Repairer: r, own: store.Source()}
+	replay.index, replay.rev = store.Newest()
+	replay.use = func(replayed *sqlstore.Store) error {
+		yield(offline.UnlessContradicted(replayed.Source(), replay.own))
 		return nil
 	}
-	if err := r.run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNoBase) {
-		p.log.Warn(noReplayText, "error", err)
+	if err := replay.run(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errNoBase) {
+		r.Log.Warn(noReplayText, "error", err)
 	}
 }
 
 // writeReplayed writes an image with at least minIndex and then its hash, for a database that does not open.
-func (p *peering) writeReplayed(ctx context.Context, minIndex uint64, w io.Writer) error {
-	remains, err := sqlstore.ReadRemains(ctx, p.dir.Database(), nil)
+func (r *Repairer) writeReplayed(ctx context.Context, minIndex uint64, w io.Writer) error {
+	remains, err := sqlstore.ReadRemains(ctx, r.Dir.Database(), nil)
 	if err != nil {
 		return err
 	}
 	at, _, _ := remains.Position()
-	r := logReplay{peering: p, rev: at.Rev, own: remains.Source()}
+	replay := logReplay{Repairer: r, rev: at.Rev, own: remains.Source()}
 	if at.Applied >= minIndex {
-		r.index = at.Applied
+		replay.index = at.Applied
 	}
-	r.use = func(replayed *sqlstore.Store) error {
+	replay.use = func(replayed *sqlstore.Store) error {
 		return backup.ImageSource(replayed.Image)(ctx, func(int64) error { return nil }, w)
 	}
-	return errors.Join(r.run(ctx), remains.Close())
+	return errors.Join(replay.run(ctx), remains.Close())
 }
 
 // run calls use at most once.
@@ -71,7 +71,7 @@ func (r logReplay) run(ctx context.Context) error {
 	defer func() { <-r.replaying }()
 
 	var before, last uint64 // the log has all entries in (before, last]
-	end, err := raftfsm.ReadLog(r.dir.RaftLog(), func(e raftfsm.LogEntry) error {
+	end, err := raftfsm.ReadLog(r.Dir.RaftLog(), func(e raftfsm.LogEntry) error {
 		if e.Index != last+1 {
 			before = e.Index - 1
 		}
@@ -85,7 +85,7 @@ func (r logReplay) run(ctx context.Context) error {
 	if before == 0 {
 		return r.from(ctx, "", goal)
 	}
-	copies := r.copiesOf(r.dir)
+	copies := r.ownCopies()
 	copies.LowestIndex = before
 	for s := range copies.Snapshots(ctx) {
 		if s.Contents.Index < before {
@@ -100,15 +100,15 @@ func (r logReplay) run(ctx context.Context) error {
 
 // from applies the log to a copy of the database file base, or to an empty database if base is "".
 func (r logReplay) from(ctx context.Context, base string, goal uint64) (err error) {
-	folder := r.dir.File(datadir.ReplayFolder)
+	folder := r.Dir.File(datadir.ReplayFolder)
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
-	cfg := sqlstore.Config{Path: filepath.Join(folder, datadir.DatabaseFile), MemoryBytes: r.cfg.Plan().Store / 4}
+	cfg := sqlstore.Config{Path: filepath.Join(folder, datadir.DatabaseFile), MemoryBytes: r.Settings.Plan().Store / 4}
 	if err := r.copyBase(base, cfg.Path); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	cfg.Observe.Failed, cfg.Logger = cancel, r.log.Logger // else the store would wait for the disk without end
+	cfg.Observe.Failed, cfg.Logger = cancel, r.Log.Logger // else the store would wait for the disk without end
 	store, err := sqlstore.Open(cfg)
 	if err != nil {
 		return err
@@ -130,10 +130,10 @@ func (r logReplay) from(ctx context.Context, base string, goal uint64) (err erro
 
 // copyBase prepares the file at path, if the disk has room for it and for the repaired database.
 func (r logReplay) copyBase(base, path string) error {
-	space, spaceErr := fileutil.SpaceOf(r.dir.Path())
-	info, err := os.Stat(r.dir.Database())
+	space, spaceErr := fileutil.SpaceOf(r.Dir.Path())
+	info, err := os.Stat(r.Dir.Database())
 	if err == nil && spaceErr == nil && space.Free < space.Spare()+2*info.Size() {
-		return fmt.Errorf("the disk of %s is too full for two copies of the database: free some space", r.dir.Path())
+		return fmt.Errorf("the disk of %s is too full for two copies of the database: free some space", r.Dir.Path())
 	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil || base == "" {
 		return err
@@ -148,7 +148,7 @@ func (r logReplay) apply(ctx context.Context, store *sqlstore.Store, goal uint64
 		return err
 	}
 	isBehind := func() bool { return store.Applied() < goal || store.Rev() < r.rev }
-	_, err = raftfsm.ReadLog(r.dir.RaftLog(), func(e raftfsm.LogEntry) error {
+	_, err = raftfsm.ReadLog(r.Dir.RaftLog(), func(e raftfsm.LogEntry) error {
 		if e.Index != store.Applied()+1 || !isBehind() {
 			return nil
 		}

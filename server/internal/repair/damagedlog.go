@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/finding"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
@@ -18,24 +19,25 @@ import (
 // askBoardsEvery is the pause between two searches for another board.
 const askBoardsEvery = 500 * time.Millisecond
 
-// awaitBoardWithLog returns nil when another board answers that has a leader, or whose log isEnough. Only then may this
+// AwaitBoardWithLog returns nil when another board answers that has a leader, or whose log isEnough. Only then may this
 // member drop damaged entries: until then they may be all that is left, and limpet check --salvage can still name their
-// keys. If the member knows no other board, awaitBoardWithLog returns refusal.
-func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
+// keys. If the member knows no other board, AwaitBoardWithLog returns refusal.
+func (r *Repairer) AwaitBoardWithLog(ctx context.Context, refusal error, isEnough func(term, index uint64) bool) error {
 	const stage = "waiting: for another node with the entries that this member's damaged raft log has lost. " +
 		"Start all other nodes. If they elect no leader, limpet doctor names the node to salvage"
+	r.noteDamagedLog(r.Store().Applied())
 	hasLog := func(d *cluster.Description) bool {
-		hasLeader := d.Leader != 0 && d.Leader != p.dir.Identity().Member()
+		hasLeader := d.Leader != 0 && d.Leader != r.Dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
 	}
-	return p.life.runStage(ctx, func(ctx context.Context) error {
-		for tries := 0; !slices.ContainsFunc(p.local.FindOtherBoards(ctx), hasLog); tries++ {
-			if !p.local.KnowsOtherBoards() {
+	return r.RunStage(ctx, func(ctx context.Context) error {
+		for tries := 0; !slices.ContainsFunc(r.Local.FindOtherBoards(ctx), hasLog); tries++ {
+			if !r.Local.KnowsOtherBoards() {
 				return refusal
 			}
 			if tries == 0 {
-				setStage(p.cfg.Doing, stage, nil)
-				p.log.Warn(stage, "if-none-comes-back", refusal)
+				settings.SetDoing(r.Settings.Doing, func() string { return stage })
+				r.Log.Warn(stage, "if-none-comes-back", refusal)
 			}
 			if !wait.Sleep(ctx.Done(), askBoardsEvery) {
 				return fmt.Errorf("stopped before another node answered: %w", ctx.Err())
@@ -46,25 +48,25 @@ func (p *peering) awaitBoardWithLog(ctx context.Context, refusal error, isEnough
 }
 
 // noteDamagedLog finds out how far a salvage would get: from the database's index to the first lost entry.
-func (p *peering) noteDamagedLog(index uint64) {
+func (r *Repairer) noteDamagedLog(index uint64) {
 	var term uint64
-	_, _ = raftfsm.ReadLog(p.dir.RaftLog(), func(e raftfsm.LogEntry) error { // after an error, the rest counts as lost
+	_, _ = raftfsm.ReadLog(r.Dir.RaftLog(), func(e raftfsm.LogEntry) error { // after an error, the rest counts as lost
 		if e.Index == index || e.Index == index+1 {
 			term, index = e.Term, e.Index
 		}
 		return nil
 	})
-	p.local.SetDamagedLog(term, index, datadir.SalvageCommand(p.cfg.DataDir))
+	r.Local.SetDamagedLog(term, index, datadir.SalvageCommand(r.Settings.DataDir))
 }
 
-// warnOfOtherHistory warns as long as the data directory has a database whose writes the cluster has lost.
-func (p *peering) warnOfOtherHistory() {
-	file := p.dir.Database() + raftfsm.OtherHistorySuffix
+// WarnOfOtherHistory warns as long as the data directory has a database whose writes the cluster has lost.
+func WarnOfOtherHistory(dir *datadir.Dir, log *finding.Log) (isThere bool) {
+	file := dir.Database() + raftfsm.OtherHistorySuffix
 	if _, err := os.Stat(file); err != nil {
-		return
+		return false
 	}
-	p.hasOtherHistory.Store(true)
-	p.log.Raise(finding.LostWrites, "the cluster has lost acknowledged writes, probably because another member "+
+	log.Raise(finding.LostWrites, "the cluster has lost acknowledged writes, probably because another member "+
 		"came back with an older copy of its data. This member had them, and has kept its old database as "+
 		filepath.Base(file)+": copy what you need from it, then delete it and restart the member", "file", file)
+	return true
 }

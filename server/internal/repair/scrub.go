@@ -1,4 +1,4 @@
-package server
+package repair
 
 import (
 	"context"
@@ -21,20 +21,20 @@ const (
 	scrubStopTimeout = 3 * time.Second
 )
 
-// runScrub reads and checks all files of the member once a week. It returns when ctx ends.
-func (r *replica) runScrub(ctx context.Context, tokens *datadir.TokenStore) {
-	scrub := &damage.Scrub{History: r.damage, Every: r.cfg.ScrubEvery}
+// Scrub reads and checks all files of the member once a week. It returns when ctx ends. tokens may be nil.
+func (r *Repairer) Scrub(ctx context.Context, tokens *datadir.TokenStore, clusterID func() uint64) {
+	scrub := &damage.Scrub{History: r.Damage, Every: r.Settings.ScrubEvery}
 	scrub.Parts = func(ctx context.Context) []damage.Part {
 		database := damage.Part{
-			Files: []string{r.dir.Database(), r.dir.Database() + "-wal"},
-			Check: func(ctx context.Context) error { return r.store.CheckSlowly(ctx, scrub.Pause) },
+			Files: []string{r.Dir.Database(), r.Dir.Database() + "-wal"},
+			Check: func(ctx context.Context) error { return r.Store().CheckSlowly(ctx, scrub.Pause) },
 		}
 		small := damage.Part{
-			Files: datadir.SmallFiles(r.dir.Path()),
-			Check: func(context.Context) error { return r.dir.MendFromMemory(r.damage, tokens, r.cfg.Authority) },
+			Files: datadir.SmallFiles(r.Dir.Path()),
+			Check: func(context.Context) error { return r.Dir.MendFromMemory(r.Damage, tokens, r.Settings.Authority) },
 		}
-		log := damage.Part{Files: damage.FilesIn(r.dir.RaftLog()), Check: r.node.CheckLog}
-		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx)...)
+		log := damage.Part{Files: damage.FilesIn(r.Dir.RaftLog()), Check: r.Node().CheckLog}
+		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx, clusterID())...)
 	}
 	done := make(chan struct{})
 	// Owner: this call; ends with ctx, or later with a call of a mount that hangs. It then checks nothing more.
@@ -47,19 +47,19 @@ func (r *replica) runScrub(ctx context.Context, tokens *datadir.TokenStore) {
 }
 
 // snapshotParts returns a part for each snapshot of this member in its folder, which other members may share.
-func (r *replica) snapshotParts(ctx context.Context) (parts []damage.Part) {
+func (r *Repairer) snapshotParts(ctx context.Context, clusterID uint64) (parts []damage.Part) {
 	ctx, cancel := context.WithTimeout(ctx, scrubListTimeout)
 	defer cancel()
-	folder := settings.SnapshotDir(&r.cfg.Config)
+	folder := settings.SnapshotDir(&r.Settings.Config)
 	all, err := folder.List(ctx)
 	if err != nil {
 		return []damage.Part{{Check: func(context.Context) error { return err }}}
 	}
-	own := backup.Series("", r.local.Hello().Name, r.clusterID())
+	own := backup.Series("", r.Local.Hello().Name, clusterID)
 	all = slices.DeleteFunc(all, func(s backup.Snapshot) bool { return !strings.HasSuffix(s.Series, own) })
 	for _, s := range all {
 		parts = append(parts, damage.Part{Files: []string{s.Location}, Check: func(ctx context.Context) error {
-			return r.checkSnapshot(ctx, folder, s)
+			return checkSnapshot(ctx, folder, s, r.Damage)
 		}})
 	}
 	return parts
@@ -67,13 +67,13 @@ func (r *replica) snapshotParts(ctx context.Context) (parts []damage.Part) {
 
 // checkSnapshot compares the hash. The rows were checked when the snapshot was taken, and checking them again would
 // write an unpacked copy to the card.
-func (r *replica) checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot) error {
+func checkSnapshot(ctx context.Context, folder backup.Dir, s backup.Snapshot, history *damage.History) error {
 	err := folder.Verify(ctx, s)
 	if errors.Is(err, backup.ErrNoSnapshot) {
 		return nil // it was pruned meanwhile
 	}
 	if errors.Is(err, backup.ErrDamaged) || damage.IsReadError(err) {
-		r.damage.Found(s.Location, err)
+		history.Found(s.Location, err)
 	}
 	return err
 }
