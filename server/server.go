@@ -11,6 +11,7 @@ import (
 
 	"limpet/api/ops"
 	"limpet/certs"
+	"limpet/cluster"
 	"limpet/internal/bugreport"
 	"limpet/internal/damage"
 	"limpet/internal/events"
@@ -240,25 +241,15 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	state, err := openState(s.peering, s.login)
+
+	r, err := s.openData(ctx, start)
 	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.repair.HealAtStart(ctx, err, false)
+		return s.peering.repair.HealAtStart(ctx, err)
 	}
 	if err != nil {
 		return err
 	}
-	if start.WasMember {
-		if err := s.life.runStage(ctx, s.peering.local.Site().AwaitTurn); err != nil {
-			return err
-		}
-	}
-	r, err := openReplica(ctx, state, s.peering, start)
-	if errors.Is(err, sqlstore.ErrUnreadable) {
-		return s.peering.repair.HealAtStart(ctx, err, true)
-	}
-	if err != nil {
-		return err
-	}
+
 	s.later.node.Store(r.node)
 	s.later.replica.Store(r)
 	s.peering.local.SetNode(r.node) // the other members can now use the raft log of this one
@@ -271,6 +262,21 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	s.later.services.Store(s.services)
 	close(s.life.built)
 	return nil
+}
+
+// openData opens the database, and then the raft log.
+func (s *Server) openData(ctx context.Context, start *cluster.Start) (*replica, error) {
+	state, err := openState(s.peering, s.login)
+	if err != nil {
+		return nil, err
+	}
+
+	if start.WasMember {
+		if err := s.life.runStage(ctx, s.peering.local.Site().AwaitTurn); err != nil {
+			return nil, err
+		}
+	}
+	return openReplica(ctx, state, s.peering, start)
 }
 
 // awaitReady waits until this member has caught up with the leader, and the cluster knows its present name and

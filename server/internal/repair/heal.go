@@ -4,17 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/wrapperspb"
-
 	"limpet/internal/damage"
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
-	"limpet/raftfsm"
 	"limpet/sqlstore"
 )
 
@@ -31,7 +27,7 @@ const lookAgainPause = 10 * time.Second
 // maxImagesForValues is how often a member asks for an image because of values that no source has.
 const maxImagesForValues = 3
 
-// ErrStartAgain means that the member has stopped to repair its database. Rejoins returns true for it.
+// ErrStartAgain means that the member has stopped to repair its database.
 var ErrStartAgain = errors.New("this member must restart to repair its database")
 
 // NoteDamage implements sqlstore.Observer.Damage. It does not block.
@@ -40,6 +36,9 @@ func (r *Repairer) NoteDamage(d *sqlstore.Damage) {
 }
 
 // KeepHealed repairs the database whenever damage is found, until ctx ends. handOver transfers the leadership.
+//
+// The remedies have the order of tryRemedies: Mend takes rows from GoodCopies, which ends with a replay of the log.
+// Then c fetches another member's database. Until one of them works, reads of the damaged rows fail.
 func (r *Repairer) KeepHealed(ctx context.Context, c *Comparison, handOver func()) {
 	file := r.Dir.Database()
 	var retry <-chan time.Time
@@ -100,24 +99,20 @@ func (r *Repairer) reportUnhealed(lost []*sqlstore.Damage, err error) {
 		"values", len(lost), "first-key", lost[0].Key, "revision", lost[0].ID.Rev())
 }
 
-// HealAtStart repairs a database that keeps the member from starting. cause is the Damage. isOpen says that the
-// store is open, and only its content does not fit the log. The start must end with the result, for which Rejoins
-// returns true after a success.
-func (r *Repairer) HealAtStart(ctx context.Context, cause error, isOpen bool) error {
+// HealAtStart repairs a database that keeps the member from starting. cause is the Damage. The start must end with
+// the result, which is ErrStartAgain after a success.
+func (r *Repairer) HealAtStart(ctx context.Context, cause error) error {
 	file := r.Dir.Database()
 	r.Damage.Found(file, cause)
 	settings.SetDoing(r.Settings.Doing, func() string { return "waiting: for a good copy of the damaged database" })
 	err := r.RunStage(ctx, func(ctx context.Context) error {
 		for pause := firstHealPause; ; pause *= 2 {
 			began, before := time.Now(), r.prospects(ctx)
-			err := r.replaceDatabase(ctx, isOpen)
-			if err == nil {
-				return nil
+			err := r.tryRemedies(ctx)
+			if err == nil || errors.As(err, new(refusalError)) {
+				return err
 			}
-			if !r.Local.KnowsOtherBoards() {
-				return fmt.Errorf("no good copy of %s was found. "+
-					"To salvage the readable data, run: %s", file, settings.SalvageCommand(&r.Settings.Config))
-			}
+
 			r.Log.Warn("waiting for a good copy of the database from another member. "+
 				"If all other members are permanently lost, run the command shown; "+
 				"without a service, first stop this member",
@@ -148,79 +143,4 @@ func (r *Repairer) prospects(ctx context.Context) string {
 	slices.Sort(facts)
 	info, err := os.Stat(r.Dir.Database())
 	return fmt.Sprint(facts, err == nil && r.Disks.CheckRoom(info.Size()) == nil)
-}
-
-// offerRemains gives other members also the rows that SQLite cannot reach. They may need one before they can send an
-// image.
-func (r *Repairer) offerRemains(ctx context.Context) {
-	if r.Store() != nil || r.remains.Load() != nil {
-		return
-	}
-	if remains, err := sqlstore.ReadRemains(ctx, r.Dir.Database(), nil); err == nil {
-		r.CloseAtStop(remains.Close)
-		r.remains.Store(new(remains.Source()))
-	}
-}
-
-// replaceDatabase tries once to get the rows that the database lacks, or else a whole one, from the log or from
-// another board. The log, the term and the vote stay, so the member has lost nothing that it has acknowledged.
-func (r *Repairer) replaceDatabase(ctx context.Context, isOpen bool) error {
-	err := errors.New("no other node has its database open")
-	if !isOpen {
-		if err = sqlstore.MendFile(ctx, r.Dir.Database(), r.GoodCopies); err == nil {
-			return nil
-		}
-		if last, _ := raftfsm.LogIndex(r.Dir.RaftLog()); last > 0 && !r.Local.KnowsOtherBoards() {
-			if err = raftfsm.RebuildStopped(ctx, r.Dir.RaftLog(), r.writeReplayed); err == nil {
-				return nil
-			}
-			r.Log.Warn(noReplayText, "error", err)
-		}
-	}
-	for _, board := range r.Local.FindOtherBoards(ctx) {
-		r.offerRemains(ctx)
-		if len(board.Members) == 0 {
-			continue
-		}
-		err = raftfsm.RebuildStopped(ctx, r.Dir.RaftLog(), func(ctx context.Context, index uint64, w io.Writer) error {
-			if board.Applied < index {
-				return fmt.Errorf("member %x is behind: it has index %d of %d", board.ID, board.Applied, index)
-			}
-			receive := func(w io.Writer) error {
-				return r.Local.Receive(ctx, board.ID, "Image", wrapperspb.UInt64(index), w)
-			}
-			if err := r.makeRoomForImage(!isOpen && board.Leader != 0, receive); err != nil {
-				return err
-			}
-			return receive(w)
-		})
-		if err == nil {
-			return nil
-		}
-	}
-	return err
-}
-
-// makeRoomForImage returns an error unless a second database fits. If mayRemove is set, it removes the damaged one
-// instead, once receive has shown that a good one can be had.
-func (r *Repairer) makeRoomForImage(mayRemove bool, receive func(io.Writer) error) error {
-	file := r.Dir.Database()
-	info, err := os.Stat(file)
-	if err != nil {
-		return nil // it takes no room
-	}
-	if err := r.Disks.CheckRoom(info.Size()); err == nil || !mayRemove {
-		return err
-	}
-	if err := receive(io.Discard); err != nil {
-		return err
-	}
-	r.Log.Warn("removing the damaged database, since the disk has no space for both it and the good copy", "file", file)
-	// After a crash, the start finds an empty database. That gets the entries from the log, or an image.
-	for _, suffix := range []string{"-wal", ""} {
-		if err := os.Truncate(file+suffix, 0); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-	}
-	return nil
 }
