@@ -23,6 +23,7 @@ import (
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/prepare"
 	"limpet/server/memtune"
 	"limpet/sqlstore"
 	"limpet/wear"
@@ -59,12 +60,6 @@ type environment struct {
 	recentLog *bugreport.RecentLog
 }
 
-// dirPreparer has the stages of a start that change the data directory before it is opened.
-type dirPreparer struct {
-	cfg Config
-	log *finding.Log
-}
-
 // Start starts a member, and returns when it serves clients, or only its owner if its data has lost authentication.
 // Config.Validate must have accepted cfg. On error, everything is closed again.
 func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
@@ -76,15 +71,15 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		metrics: ops.NewMetrics(), wear: wear.NewMeter(), damage: damage.OpenHistory(cfg.DataDir, log),
 	}}
 	s.budget = s.newBudget()
-	prepare := &dirPreparer{cfg, s.log}
+	dir := prepare.New(cfg, s.log)
 	for _, stage := range []struct {
 		name string // for people who wait
 		run  func(context.Context) error
 	}{
-		{"restoring from the backup", prepare.restoreIfEmpty},
-		{"making this member a standalone cluster", prepare.forceNewCluster},
+		{"restoring from the backup", dir.RestoreIfEmpty},
+		{"making this member a standalone cluster", dir.ForceNewCluster},
 		{"opening ports", s.listen}, // before the data directory, which stays untouched if a port is in use
-		{"recording the revision of a restore", prepare.noteRestore},
+		{"recording the revision of a restore", dir.NoteRestore},
 		{"opening the data directory", s.openDir},
 		{"looking up the members in DNS", s.findInitialMembers},
 		{"opening the ports for other members", s.openPeers}, // the member can now ask others, and answer them
@@ -118,7 +113,7 @@ func (s *Server) listen(context.Context) (err error) {
 		s.log.Warn("the new data directory has files that are not limpet's. limpet ignores them, but check --data-dir",
 			"folder", s.cfg.DataDir, "file", stray[0], "files", len(stray))
 	}
-	s.cfg = settings.Inspect(s.cfg.Config) // forceNewCluster may have changed the directory
+	s.cfg = settings.Inspect(s.cfg.Config) // ForceNewCluster may have changed the directory
 	if err := s.cfg.ReadTokens(s.log.Logger); err != nil {
 		return err
 	}

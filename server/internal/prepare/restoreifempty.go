@@ -1,4 +1,4 @@
-package server
+package prepare
 
 import (
 	"context"
@@ -33,8 +33,8 @@ import (
 // restoreByHand is the advice when only an operator can decide.
 const restoreByHand = "restore it with limpet restore, into the data directory"
 
-// restoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
-func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
+// RestoreIfEmpty restores the member from its backup, if the settings say so and it has no data.
+func (p *Stages) RestoreIfEmpty(ctx context.Context) error {
 	if !p.cfg.RestoreIfEmpty || settings.Inspect(p.cfg).ReplacesMember() {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (p *dirPreparer) restoreIfEmpty(ctx context.Context) error {
 }
 
 // prepareNextRestore warns of what would stop the next restore. A member that has data starts in any case.
-func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objects) {
+func (p *Stages) prepareNextRestore(ctx context.Context, place backup.Objects) {
 	err := p.checkNextRestore(ctx, place)
 	if err == nil {
 		return
@@ -90,7 +90,7 @@ func (p *dirPreparer) prepareNextRestore(ctx context.Context, place backup.Objec
 }
 
 // checkNextRestore returns what would stop the next restore.
-func (p *dirPreparer) checkNextRestore(ctx context.Context, place backup.Objects) error {
+func (p *Stages) checkNextRestore(ctx context.Context, place backup.Objects) error {
 	keys, err := settings.RecoveryKeys(&p.cfg)
 	if err == nil && keys == nil && p.cfg.Backup.PublicKey != "" {
 		err = errors.New("give the recovery key with --recovery-key-file, or in LIMPET_RECOVERY_KEY")
@@ -125,10 +125,12 @@ func checkSuccessor(ctx context.Context, place backup.Objects, clusterName strin
 
 // restoreFolder returns the folder in which the database is put together. A container may be able to write only to its
 // data directory, and that counts as empty while it has nothing but the folder of snapshots.
-func restoreFolder(c *Config) string { return filepath.Join(c.DataDir, SnapshotsName, ".restoring") }
+func restoreFolder(c *Config) string {
+	return filepath.Join(c.DataDir, datadir.SnapshotsFolder, ".restoring")
+}
 
 // restoreFrom restores the newest state in a place. It does nothing if no cluster has used the place.
-func (p *dirPreparer) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
+func (p *Stages) restoreFrom(ctx context.Context, place backup.Objects) (err error) {
 	first, cancel := context.WithTimeout(ctx, offline.PlaceTimeout)
 	defer cancel()
 	if _, err := place.Entries(first, ""); err != nil {
@@ -194,7 +196,7 @@ func lockEmptyFolder(path string) (*os.File, error) {
 	return lock, nil
 }
 
-func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folder string) error {
+func (p *Stages) restoreLine(ctx context.Context, line *archive.Line, folder string) error {
 	database := filepath.Join(folder, datadir.DatabaseFile)
 	moment, err := line.Restore(ctx, archive.Target{}, database)
 	if errors.Is(err, archive.ErrNotInBackup) {
@@ -208,7 +210,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 		return err
 	}
 	cfg := p.cfg
-	restoring := Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &Earlier{
+	restoring := offline.Restoring{Database: database, IsBuilt: true, MarkCompacted: true, Earlier: &offline.Earlier{
 		Auto: true, Members: []Config{cfg}, ReadSnapshot: offline.SnapshotReader(ctx, folder),
 	}}
 	restoring.From, restoring.Site.Earlier = line.Cluster(), line.Ancestors()
@@ -218,7 +220,7 @@ func (p *dirPreparer) restoreLine(ctx context.Context, line *archive.Line, folde
 	if err := p.checkSourceIsGone(ctx, cfg, database, line, moment.Newest); err != nil {
 		return err
 	}
-	restored, err := Restore(ctx, cfg, restoring, p.log.Logger)
+	restored, err := offline.Restore(ctx, cfg, restoring, p.log.Logger)
 	if err != nil {
 		return err
 	}
@@ -253,7 +255,7 @@ func checkRestoredAlone(moment archive.Moment, database string) error {
 }
 
 // takeSecrets takes the secret behind the clients' certificates from an encrypted backup, unless a token is given.
-func (p *dirPreparer) takeSecrets(ctx context.Context, line *archive.Line, cfg *Config, r *Restoring) error {
+func (p *Stages) takeSecrets(ctx context.Context, line *archive.Line, cfg *Config, r *offline.Restoring) error {
 	members, problems, err := line.Settings(ctx)
 	if err != nil {
 		return err
@@ -280,9 +282,9 @@ func (p *dirPreparer) takeSecrets(ctx context.Context, line *archive.Line, cfg *
 	return nil
 }
 
-// noteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
+// NoteRestore writes the note for a later restore, when a restored member starts for the first time. Until then, no
 // client has seen its revisions.
-func (p *dirPreparer) noteRestore(context.Context) error {
+func (p *Stages) NoteRestore(context.Context) error {
 	id, err := datadir.ReadIdentity(p.cfg.DataDir)
 	if err != nil || !id.Fresh {
 		return nil // opening the directory reports the error

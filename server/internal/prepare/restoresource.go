@@ -1,4 +1,4 @@
-package server
+package prepare
 
 import (
 	"context"
@@ -25,7 +25,7 @@ var errSourceWentOn = errors.New("the cluster of the backup was running while it
 // checkSourceIsGone is for --restore-if-empty. It returns nil if the cluster of a restored database does not answer,
 // and has uploaded nothing above the revision newest. Otherwise it waits until that cluster is silent, and returns
 // errSourceWentOn. It needs the database, since only that has the cluster's addresses.
-func (p *dirPreparer) checkSourceIsGone(
+func (p *Stages) checkSourceIsGone(
 	ctx context.Context, cfg Config, database string, line *archive.Line, newest int64,
 ) error {
 	hasWaited, err := p.awaitEndOfSource(ctx, cfg, database)
@@ -45,7 +45,7 @@ func (p *dirPreparer) checkSourceIsGone(
 }
 
 // awaitEndOfSource returns when no member answers that may serve the cluster of a database, or its successor.
-func (p *dirPreparer) awaitEndOfSource(ctx context.Context, cfg Config, database string) (hasWaited bool, _ error) {
+func (p *Stages) awaitEndOfSource(ctx context.Context, cfg Config, database string) (hasWaited bool, _ error) {
 	source, err := offline.ReadOrigin(database)
 	if err != nil {
 		return false, err

@@ -1,4 +1,4 @@
-package server
+package prepare
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 	"limpet/server/internal/offline"
 )
 
-// forceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own, with all its
-// data. Only a member with a token first asks whether the others have a leader. A member that is new or alone stays as
-// it is, so the flag can remain in a manifest.
-func (p *dirPreparer) forceNewCluster(ctx context.Context) error {
+// ForceNewCluster does what etcd's --force-new-cluster says: a member that has others becomes a cluster of its own,
+// with all its data. Only a member with a token first asks whether the others have a leader. A member that is new or
+// alone stays as it is, so the flag can remain in a manifest.
+func (p *Stages) ForceNewCluster(ctx context.Context) error {
 	if !p.cfg.ForceNewCluster {
 		return nil
 	}
@@ -25,14 +25,14 @@ func (p *dirPreparer) forceNewCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r, err := OpenRecovery(p.cfg, p.log.Logger)
+	r, err := offline.OpenRecovery(p.cfg, p.log.Logger)
 	if err != nil {
 		return err
 	}
 	return errors.Join(p.recoverAlone(ctx, r), r.Close())
 }
 
-func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
+func (p *Stages) recoverAlone(ctx context.Context, r *offline.Recovery) error {
 	seen, err := offline.InspectRecovery(r)
 	if err != nil {
 		return err
@@ -51,7 +51,7 @@ func (p *dirPreparer) recoverAlone(ctx context.Context, r *Recovery) error {
 		}
 	}
 	// A container may have no other folder than the data directory to write to.
-	r.Earlier = Earlier{Members: []Config{p.cfg}, ReadSnapshot: offline.SnapshotReader(ctx, p.cfg.DataDir)}
+	r.Earlier = offline.Earlier{Members: []Config{p.cfg}, ReadSnapshot: offline.SnapshotReader(ctx, p.cfg.DataDir)}
 	clusterID, rev, err := r.Run()
 	for _, text := range r.Warnings {
 		p.log.Warn("--force-new-cluster: revisions may go back", "reason", text)
