@@ -16,10 +16,13 @@ import (
 	"limpet/archive"
 	"limpet/cluster"
 	"limpet/internal/crosssite"
+	"limpet/internal/member/sharedbackup"
 	"limpet/internal/platform"
 	"limpet/internal/wait"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
+	"limpet/server/internal/backups"
+	"limpet/server/internal/peercall"
 )
 
 // Requests on the admin socket, a file in the data directory with mode 0600. Whoever may use it may also read the
@@ -49,6 +52,9 @@ const (
 // adminTimeout limits a request on the admin socket. A change may have to wait for an election.
 const adminTimeout = 30 * time.Second
 
+// The member's own limits are shorter, so that the client gets the answer before its timeout.
+const changeTimeout, filesTimeout = adminTimeout * 2 / 3, adminTimeout * 5 / 6
+
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
 var ErrOnlyMember = errors.New("this member is the only one of its cluster, so the data would be lost; to delete it, " +
 	"stop the member and remove its data directory")
@@ -57,6 +63,7 @@ var ErrOnlyMember = errors.New("this member is the only one of its cluster, so t
 type adminServer struct {
 	*environment
 	local   *cluster.Local
+	backup  *backups.Runner
 	later   *laterParts
 	console *consolePort
 }
@@ -91,10 +98,10 @@ func (a *adminServer) serve(dir string) {
 	mux.HandleFunc("POST "+flushPath, a.action(a.later.flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+sharePath, a.shareBackup)
-	mux.HandleFunc("POST "+endPath, a.backupAction((*continuousBackup).end))
+	mux.HandleFunc("POST "+endPath, a.backupAction(changeTimeout, (*backups.Runner).End))
 	mux.HandleFunc("POST "+undoPath, a.rollBackBackup)
-	mux.HandleFunc("POST "+offPath, a.backupAction((*continuousBackup).disable))
-	mux.HandleFunc("POST "+acceptPath, a.backupAction((*continuousBackup).acceptData))
+	mux.HandleFunc("POST "+offPath, a.backupAction(changeTimeout, (*backups.Runner).Disable))
+	mux.HandleFunc("POST "+acceptPath, a.backupAction(changeTimeout, (*backups.Runner).AcceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)
 	a.serveHTTP(l, crosssite.Guard{}.Wrap(mux)) // ssh can forward a port to a socket file
 }
@@ -181,7 +188,7 @@ func (a *adminServer) formEarly(ctx context.Context) error {
 	if err := a.local.FormEarly(); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
+	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	if wait.For(ctx.Done(), a.life.built) {
 		return nil
@@ -192,7 +199,7 @@ func (a *adminServer) formEarly(ctx context.Context) error {
 
 // storeFiles takes the files of --backup-include, which the member itself may not read.
 func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
-	a.backupAction(func(b *continuousBackup, ctx context.Context) error {
+	a.backupAction(filesTimeout, func(b *backups.Runner, ctx context.Context) error {
 		sealed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, archive.MaxBundleBytes))
 		if err != nil {
 			return err
@@ -201,22 +208,42 @@ func (a *adminServer) storeFiles(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		running := b.running.Load()
-		if running == nil || running.shipper == nil {
-			return errors.New("the member runs without --backup: restart it with its new settings")
-		}
-		ctx, cancel := context.WithTimeout(ctx, adminTimeout*5/6) // the client must get the answer before its own timeout
-		defer cancel()
-		return running.shipper.StoreFiles(ctx, sealed, version)
+		return b.StoreFiles(ctx, sealed, version)
 	})(w, r)
 }
 
+type backupChange = func(*backups.Runner, context.Context) error
+
 // backupAction is action for a change of the backup.
-func (a *adminServer) backupAction(do func(*continuousBackup, context.Context) error) http.HandlerFunc {
+func (a *adminServer) backupAction(limit time.Duration, do backupChange) http.HandlerFunc {
 	return a.action(func(ctx context.Context) error {
-		if s := a.later.caughtUp(); s != nil {
-			return do(s.backup, ctx)
+		if a.later.caughtUp() == nil {
+			return peercall.ErrInNoCluster
 		}
-		return errInNoCluster
+
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		return do(a.backup, ctx)
 	})
+}
+
+// shareBackup implements Admin.ShareBackup.
+func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
+	a.action(func(ctx context.Context) error {
+		if a.later.caughtUp() != nil {
+			return a.backup.Share(ctx, r.URL.Query()["flag"])
+		}
+		return backups.ErrCannotShare
+	})(w, r)
+}
+
+// rollBackBackup implements Admin.RollBackBackup.
+func (a *adminServer) rollBackBackup(w http.ResponseWriter, r *http.Request) {
+	a.backupAction(changeTimeout, func(b *backups.Runner, ctx context.Context) error {
+		var before sharedbackup.Settings
+		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAdminAnswer)).Decode(&before); err != nil {
+			return err
+		}
+		return b.RollBack(ctx, before)
+	})(w, r)
 }

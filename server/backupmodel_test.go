@@ -198,9 +198,9 @@ func (m *backupModel) restoreAs(i int, origin site.Origin) {
 func (m *backupModel) check() {
 	time.Sleep(2 * time.Second) // a wrong guess would have reached all members
 	for _, member := range m.members {
-		got := Backup{PublicKey: member.backupPublicKey(), Retention: m.want.Retention}
-		if r := member.backup.running.Load(); r != nil {
-			got = r.plan.Backup
+		got := Backup{PublicKey: member.backup.PublicKey(), Retention: m.want.Retention}
+		if r := member.backup.Running.Load(); r != nil {
+			got = r.Plan.Backup
 		}
 		if got.Place != m.want.Place || got.PublicKey != m.want.PublicKey || got.Retention != m.want.Retention {
 			m.Fatalf("%s has %+v, want %+v", member.cfg.Name, got, m.want.Backup)
@@ -253,7 +253,7 @@ func TestRehearsalOnAFormerMember(t *testing.T) {
 		m.restoreAs(1, site.Origin{IsTrial: true})
 		m.members[0].put("a", "rehearsed")
 		time.Sleep(time.Second)
-		if entries, err := os.ReadDir(m.want.Place); len(entries) != 1 || m.members[0].backup.report() != nil {
+		if entries, err := os.ReadDir(m.want.Place); len(entries) != 1 || m.members[0].backup.Report() != nil {
 			t.Errorf("the destination has %v (%v), want only the real cluster", entries, err)
 		}
 	})
@@ -280,7 +280,7 @@ func TestNextRestoreNeedsNoChoice(t *testing.T) {
 		m.join(0)
 		m.check()
 		l, err := archive.Successor(t.Context(), place)
-		if err != nil || l.Cluster() != m.members[0].backup.state().Line {
+		if err != nil || l.Cluster() != m.members[0].backup.State().Line {
 			t.Errorf("after a member has joined: got %v, %v, want the restored cluster", l, err)
 		}
 	})

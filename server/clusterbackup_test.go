@@ -21,7 +21,7 @@ func awaitShipped(t *testing.T, members []*member, rev int64) {
 	t.Helper()
 	testtime.Until(t, "a member to ship the revision", func() bool {
 		return slices.ContainsFunc(members, func(m *member) bool {
-			st := m.backup.state()
+			st := m.backup.State()
 			return st.Shipping && st.Revision >= rev
 		})
 	})
@@ -42,9 +42,9 @@ func testClusterRemembersItsBackup(t *testing.T) {
 	awaitShipped(t, members, members[0].put("a", "1"))
 	others := members[1:]
 	for _, m := range others {
-		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.state().FromCluster })
+		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.State().FromCluster })
 		if got := settings.BackupOfRecord(m.node.Membership().Backup); got.Retention != 30 ||
-			m.backupPublicKey() != public {
+			m.backup.PublicKey() != public {
 			t.Errorf("%s has the settings %+v, want %+v", m.cfg.Name, got, *own)
 		}
 	}
@@ -73,7 +73,7 @@ func testClusterRemembersItsBackup(t *testing.T) {
 	}
 	for _, m := range others {
 		testtime.Until(t, "an idle member to report that no member can ship", func() bool {
-			st := m.backup.state()
+			st := m.backup.State()
 			return !st.Shipping && st.LagMs > 0 && strings.Contains(st.Error, "does not exist")
 		})
 	}
@@ -82,7 +82,7 @@ func testClusterRemembersItsBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range others {
-		testtime.Until(t, "the end of the backup", func() bool { return m.backup.report() == nil })
+		testtime.Until(t, "the end of the backup", func() bool { return m.backup.Report() == nil })
 	}
 }
 
@@ -98,9 +98,9 @@ func testSoleMemberWithoutTheSetting(t *testing.T) {
 	m.stop()
 	m = start(t, cfg)
 	m.put("a", "1")
-	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "backup disable") })
+	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.State().Error, "backup disable") })
 	warnings := m.local.Report(t.Context()).BackupWarnings()
-	if st := m.backup.state(); st.Objects > 0 || st.LagMs == 0 || !strings.Contains(warnings[0], "has stopped") {
+	if st := m.backup.State(); st.Objects > 0 || st.LagMs == 0 || !strings.Contains(warnings[0], "has stopped") {
 		t.Errorf("got %+v and %q, want no object, a lag and a warning", st, warnings)
 	}
 }
@@ -121,7 +121,7 @@ func testOwnKeyEncryptsTheBackupOfTheCluster(t *testing.T) {
 	members := startAll(t, cfgs...)
 	others := members[1:]
 	for _, m := range others {
-		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.state().FromCluster })
+		testtime.Until(t, "the settings of the cluster", func() bool { return m.backup.State().FromCluster })
 	}
 	awaitShipped(t, members, members[0].put("a", "0"))
 	members[0].stop()
@@ -159,7 +159,7 @@ func testMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
 	}
 	cfg.Backup.PublicKey = ""
 	m = start(t, cfg)
-	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.state().Error, "no --backup-public-key") })
+	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.State().Error, "no --backup-public-key") })
 	if entries, err := os.ReadDir(cfg.Backup.Place); err != nil || len(entries) > 0 {
 		t.Errorf("the new disk has %v (%v), want nothing", entries, err)
 	}

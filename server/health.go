@@ -63,9 +63,7 @@ func (h *healthReader) health() *cluster.Health {
 	if len(out.OpenURLs) > 0 {
 		out.Findings = append(out.Findings, openFinding(h.cfg, out.OpenURLs))
 	}
-	if s := h.later.services.Load(); s != nil {
-		s.backup.addHealth(&out)
-	}
+	h.backup.AddHealth(&out)
 	return &out
 }
 
@@ -96,7 +94,7 @@ func (h *healthReader) recentBoard() cluster.Health {
 func (h *healthReader) readBoard() *cluster.Health {
 	written := h.wear.Report(nil)
 	out := &cluster.Health{WearSeconds: written.Seconds, Card: written.Device, BytesPerDay: written.Total.BytesPerDay}
-	out.SnapshotsElsewhere, out.Findings = h.hasSnapshotElsewhere()
+	out.SnapshotsElsewhere, out.Findings = h.backup.HasSnapshotElsewhere()
 	out.Findings = append(out.Findings, h.checkCertificates()...)
 	endurance, _ := written.LifeBasis()
 	if days := written.LifeDays(endurance); !math.IsInf(days, 0) {
@@ -171,34 +169,6 @@ func (p *peering) showDisksToMeter() {
 		p.wear.SetFileSystem(disks.Of(logDir).FileSystem)
 		p.wear.CheckDevice(func() *disks.Device { return disks.MostWritten(p.dir.Disks()) })
 	}
-}
-
-// hasSnapshotElsewhere also returns true if the snapshot's disk is unknown, and then a finding that says so.
-func (h *healthReader) hasSnapshotElsewhere() (bool, finding.List) {
-	r, c := h.later.replica.Load(), h.cfg
-	if r == nil || r.snapshots.Load() == nil {
-		return false, nil
-	}
-	inFolder, inBucket := r.snapshots.Load().HasSnapshot()
-	if inBucket || !inFolder || c.Snapshots.Dir == "" {
-		return inBucket, nil
-	}
-	place := disks.Of(c.Snapshots.Dir).Compare(disks.Of(c.DataDir))
-	if place == disks.Unknown {
-		text := "The snapshots of " + finding.ThisMember + " " + unknownDiskText + "."
-		return true, finding.List{unknownDiskKind(c.Snapshots.Dir).New(text)}
-	}
-	return place == disks.Elsewhere, nil
-}
-
-const unknownDiskText = "may share a disk with the data: limpet cannot identify the disk of one of the two directories"
-
-// unknownDiskKind is a warning for copies in a container's own files, or in a root that may be in memory.
-func unknownDiskKind(folder string) finding.Kind {
-	if disks.Of(folder).FileSystem == "overlay" {
-		return finding.BackupDiskUnknown.At(finding.Warning)
-	}
-	return finding.BackupDiskUnknown
 }
 
 // canReadKeys reports whether the keys are current, and the disk answers.

@@ -16,14 +16,13 @@ import (
 	"limpet/cluster"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
+	"limpet/server/internal/peercall"
 	"limpet/sqlstore"
 )
 
 // confirmTimeout limits how long a flush waits for the leader to confirm that the member is up to date. After that, the
 // member writes what it has.
 const confirmTimeout = 2 * time.Second
-
-var errInNoCluster = errors.New("this member is not in a cluster yet")
 
 // laterParts has the parts that open after the member has begun to answer, in their order. Each is nil until it is
 // open, and is stored once. A part that opens earlier finds them only here: it calls a method below, which says what
@@ -56,6 +55,9 @@ func (l *laterParts) revision() int64 {
 	}
 	return 0
 }
+
+// clusterID must not be called before the replica is open.
+func (l *laterParts) clusterID() uint64 { return l.replica.Load().clusterID() }
 
 // revokeExpired returns an error until the services are built. The lessor then tries again.
 func (l *laterParts) revokeExpired(ctx context.Context, id int64) error {
@@ -96,7 +98,7 @@ func (l *laterParts) serveCurves(context.Context, *wrapperspb.BytesValue) (*wrap
 func (l *laterParts) leaveCluster(ctx context.Context) error {
 	s := l.services.Load()
 	if s == nil {
-		return errInNoCluster
+		return peercall.ErrInNoCluster
 	}
 	if len(s.node.Membership().Boards()) == 1 {
 		return ErrOnlyMember
@@ -110,7 +112,7 @@ func (l *laterParts) leaveCluster(ctx context.Context) error {
 func (l *laterParts) flush(ctx context.Context) error {
 	s := l.services.Load()
 	if s == nil {
-		return errInNoCluster
+		return peercall.ErrInNoCluster
 	}
 
 	confirm, cancel := context.WithTimeout(ctx, confirmTimeout)

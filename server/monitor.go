@@ -18,8 +18,8 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
 	"limpet/internal/wait"
-	"limpet/server/datadir"
 	"limpet/server/internal/notify"
+	"limpet/server/internal/peercall"
 )
 
 const (
@@ -199,28 +199,5 @@ func askViews(ctx context.Context, local *cluster.Local, r *cluster.Report) map[
 			others = append(others, other.ID)
 		}
 	}
-	return askBoards[notify.View](ctx, local, others, viewMethod)
-}
-
-// askBoards calls a method of the peer port that returns JSON. It returns the answers that arrive, by member ID.
-func askBoards[T any](ctx context.Context, local *cluster.Local, ids []string, method string) map[string]*T {
-	ctx, cancel := context.WithTimeout(ctx, notify.AskTimeout)
-	defer cancel()
-
-	answers := wait.All(ids, func(id string) *T {
-		answer, result := new(wrapperspb.BytesValue), new(T)
-		err := local.Call(ctx, datadir.ParseID(id), method, wrapperspb.Bytes(nil), answer)
-		if err != nil || json.Unmarshal(answer.Value, result) != nil {
-			return nil
-		}
-		return result
-	})
-
-	byID := make(map[string]*T)
-	for i, answer := range answers {
-		if answer != nil {
-			byID[ids[i]] = answer
-		}
-	}
-	return byID
+	return peercall.AskBoards[notify.View](ctx, local, others, viewMethod)
 }

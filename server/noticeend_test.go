@@ -59,7 +59,7 @@ func testNoticesEndWithTheirCause(t *testing.T) {
 	})
 	wantNoticeToEnd(t, m, "on the same disk", func() error { return os.Rename(cfg.Backup.Place, cfg.Backup.Place+"2") })
 
-	keeper, release, err := m.newSnapshotKeeper()
+	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func testNoticeEndsWithTheBackup(t *testing.T) {
 	m = start(t, cfg)
 	wantNoticeToEnd(t, m, "on the same disk", func() error {
 		err := adminOf(t, cfg.DataDir).EndBackup(t.Context())
-		testtime.Until(t, "the end of the backup", func() bool { return m.backup.report() == nil })
+		testtime.Until(t, "the end of the backup", func() bool { return m.backup.Report() == nil })
 		return err
 	})
 }

@@ -175,12 +175,12 @@ func testLostValueIsNeitherShippedNorSaved(t *testing.T) {
 	changeText(t, cfg, "value-1")
 	m := start(t, cfg)
 	testtime.Until(t, "the backup to name the key", func() bool {
-		return strings.Contains(m.backup.state().Error, `"key-1"`)
+		return strings.Contains(m.backup.State().Error, `"key-1"`)
 	})
 	if _, _, err := m.restoreBackup(""); !errors.Is(err, archive.ErrNotInBackup) {
 		t.Errorf("a restore: got %v, want no complete base", err)
 	}
-	keeper, release, err := m.newSnapshotKeeper()
+	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func testBackupGoesOnBesideLostValue(t *testing.T) {
 	m = start(t, cfg)
 	testtime.Until(t, "a new base to fail", func() bool {
 		m.put("later", "v")
-		return strings.Contains(m.backup.state().Error, `"key-1"`)
+		return strings.Contains(m.backup.State().Error, `"key-1"`)
 	})
 	m.put("last", "v")
 	values := make(map[string]string)

@@ -22,6 +22,7 @@ import (
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/backups"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/repair"
 )
@@ -49,6 +50,7 @@ type peering struct {
 	// These parts answer other members, too.
 	repair     *repair.Repairer
 	comparison *repair.Comparison
+	backup     backups.Runner
 }
 
 // openPeering opens gossip, and serves other members on the listeners.
@@ -87,7 +89,7 @@ func openPeering(
 	if p.local, err = p.newLocal(secure.Scheme, listeners[0].Addr(), roster); err != nil {
 		return nil, err
 	}
-	p.openRepair()
+	p.buildParts()
 	image, copies := peer.ByteStream("Image", later.serveImage), peer.ByteStream("Copies", p.repair.ServeCopies)
 	p.port = peer.Open(peer.Config{
 		Listeners: listeners, TLS: secure.Accept, CallTLS: secure.Call, IsPlain: p.local.Plain,
@@ -104,8 +106,8 @@ func openPeering(
 	return p, nil
 }
 
-// openRepair builds the parts that repair and compare the data.
-func (p *peering) openRepair() {
+// buildParts builds the parts that need local, and answer other members.
+func (p *peering) buildParts() {
 	cfg := repair.Config{
 		Settings: p.cfg, Log: p.log, Dir: p.dir, Damage: p.damage, Disks: p.disks, Local: p.local,
 		Store: p.later.store.Load, Node: p.later.node.Load, AnsweringBoards: p.answeringBoards, Pace: p.paceCall,
@@ -113,6 +115,12 @@ func (p *peering) openRepair() {
 		CloseAtStop: func(closer func() error) { p.life.closeAt(stepCloseFiles, closer) },
 	}
 	p.repair, p.comparison = repair.New(cfg), repair.NewComparison(cfg)
+
+	p.backup.Config = backups.Config{
+		Settings: p.cfg, Log: p.log, Metrics: p.metrics, Wear: p.wear, Dir: p.dir, Local: p.local,
+		Store: p.later.store.Load, Node: p.later.node.Load, ClusterID: p.later.clusterID,
+		Serving: p.life.serving, Changed: make(chan struct{}, 1), Go: p.life.wg.Go,
+	}
 }
 
 // admit implements peer.Config.Admit.
@@ -159,12 +167,7 @@ func (p *peering) newLocal(scheme string, addr net.Addr, roster *cluster.Roster)
 		K3s:            p.countK3s,
 		NoData:         func() bool { return p.later.replica.Load().isUnwritten() },
 		OnOtherCluster: func(other *cluster.Description) { p.later.replica.Load().onOtherCluster(other) },
-		Backup: func() *cluster.BackupReport {
-			if s := p.later.services.Load(); s != nil {
-				return s.backup.report()
-			}
-			return nil
-		},
+		Backup:         p.backup.Report,
 	}
 	cfg.Site = c.SiteSettings()
 	cfg.Site.WasSole, cfg.Site.Revision = sole == cfg.Identity.Member, p.later.revision
@@ -215,7 +218,7 @@ func (p *peering) methods() []grpc.MethodDesc {
 		cluster.Method("Curves", p.later.serveCurves),
 		cluster.Method(bugReportMethod, p.serveBugReport),
 		cluster.Method(viewMethod, p.monitor.serveView),
-		cluster.Method(sharedBackupMethod, p.later.serveSharedBackup),
+		cluster.Method(backups.SharedMethod, p.backup.ServeShared),
 		leaderMethod(p.later, "MemberAdd", (*api.Server).LeadMemberAdd),
 		leaderMethod(p.later, "MemberRemove", (*api.Server).LeadMemberRemove),
 		leaderMethod(p.later, "MemberUpdate", (*api.Server).LeadMemberUpdate),

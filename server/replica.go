@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -14,18 +13,17 @@ import (
 
 	"limpet/api"
 	"limpet/auth"
-	"limpet/backup"
 	"limpet/cluster"
 	"limpet/internal/member/diskalarm"
 	"limpet/internal/member/keymemory"
 	"limpet/internal/member/settings"
-	"limpet/internal/member/sharedbackup"
 	"limpet/internal/wait"
 	"limpet/lease"
 	"limpet/login"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/backups"
 	"limpet/server/internal/diskspace"
 	"limpet/server/internal/repair"
 	"limpet/sqlstore"
@@ -63,7 +61,7 @@ type appliedState struct {
 func openState(p *peering, users *login.Authenticator) (_ *appliedState, err error) {
 	a := &appliedState{
 		environment: p.environment, login: users, disks: p.disks, local: p.local, later: p.later,
-		membersChanged: make(chan struct{}, 1), rulesChanged: make(chan struct{}, 1),
+		membersChanged: p.backup.Changed, rulesChanged: make(chan struct{}, 1),
 	}
 	began, self := time.Now(), p.dir.Identity().Member()
 	if err := raftfsm.AdoptFile(p.dir.RaftLog(), p.dir.Database(), self); err != nil {
@@ -77,7 +75,7 @@ func openState(p *peering, users *login.Authenticator) (_ *appliedState, err err
 	p.showDisksToMeter()
 	a.store, err = sqlstore.Open(sqlstore.Config{
 		MemoryBytes: a.cfg.Plan().Store,
-		Path:        p.dir.Database(), Owner: self, JournalBytes: journalBytes(a.cfg.Backup),
+		Path:        p.dir.Database(), Owner: self, JournalBytes: backups.JournalBytes(a.cfg.Backup),
 		Logger: a.log.Logger, Observe: observe, BeforeWrite: a.cfg.BeforeWrite(), Sources: p.repair.GoodCopies,
 		ShrinkAbove:  settings.NearlyFull(a.cfg.QuotaBytes),
 		Heartbeats:   kubernetesHeartbeats(),
@@ -184,10 +182,6 @@ type replica struct {
 	keyMemory *keymemory.Guard
 
 	markMu sync.Mutex // held while authGuard updates its file
-
-	snapshots atomic.Pointer[backup.Keeper] // nil without a schedule
-
-	shared atomic.Pointer[sharedbackup.State] // nil until the backup has started
 }
 
 // openReplica opens the raft log, which brings the database up to date.

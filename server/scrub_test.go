@@ -40,7 +40,7 @@ func (m *member) wantOnPage(path string, texts ...string) {
 // takeSnapshot makes the member take a scheduled snapshot, and returns the path of its newest one.
 func (m *member) takeSnapshot() string {
 	m.t.Helper()
-	keeper, release, err := m.newSnapshotKeeper()
+	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {
 		m.t.Fatal(err)
 	}

@@ -210,7 +210,7 @@ func (s *Server) openPeers(context.Context) (err error) {
 	if s.peering, err = openPeering(s.environment, s.dir, s.disks, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
-	admin := &adminServer{s.environment, s.peering.local, &s.later, &s.ports.console}
+	admin := &adminServer{s.environment, s.peering.local, &s.peering.backup, &s.later, &s.ports.console}
 	admin.serve(s.dir.Path())
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
@@ -293,6 +293,8 @@ func (s *Server) awaitReady(ctx context.Context) error {
 func (s *Server) awaitPlace(ctx context.Context) error {
 	return s.life.awaitStage(ctx, func() bool { return !s.services.isReplacing() })
 }
+
+func (s *Server) compareWithBackup(ctx context.Context) error { return s.peering.backup.Compare(ctx) }
 
 // serve starts to serve all requests.
 func (s *Server) serve() {

@@ -28,6 +28,7 @@ import (
 	"limpet/login"
 	"limpet/server/clientport"
 	"limpet/server/datadir"
+	"limpet/server/internal/backups"
 	"limpet/server/servertest"
 	"limpet/testlog"
 	"limpet/testtime"
@@ -56,6 +57,7 @@ type member struct {
 	*services
 	*replica
 	dir     *datadir.Dir // which Server and replica both have
+	backup  *backups.Runner
 	t       testing.TB
 	conn    *grpc.ClientConn
 	kv      pb.KVClient
@@ -111,6 +113,7 @@ func connect(t testing.TB, s *Server) *member {
 	}
 	m := &member{Server: s, services: s.services, t: t, conn: conn, kv: pb.NewKVClient(conn)}
 	m.replica, m.dir = m.services.replica, s.dir
+	m.backup = &s.peering.backup
 	t.Cleanup(func() {
 		_ = conn.Close()
 		if !m.stopped {

@@ -34,14 +34,11 @@ type services struct {
 	pages    http.Handler     // of the client port
 	probes   http.Handler     // of the port for metrics
 	liveness *liveness.Checker
-	backup   *continuousBackup
 }
 
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
-	s := &services{
-		replica: r, auth: authGuard{r}, grpcPort: grpcPort, api: r.newAPI(), backup: &continuousBackup{replica: r},
-	}
+	s := &services{replica: r, auth: authGuard{r}, grpcPort: grpcPort, api: r.newAPI(p.backup.PublicKey)}
 	s.liveness = &liveness.Checker{
 		CheckRaft: r.node.CheckRaftLoop, Progress: r.node.LocalProgress, DiskErr: r.diskErr,
 		DiskStalls: liveness.ThreadWaitsForDisk,
@@ -83,14 +80,14 @@ func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, 
 	return s, nil
 }
 
-func (r *replica) newAPI() *api.Server {
+func (r *replica) newAPI(backupPublicKey func() string) *api.Server {
 	c := r.cfg
 	return api.New(api.Config{
 		ClusterID: r.clusterID, MemberID: r.self, KeyMemory: r.keyMemory,
 		Store: r.store, Node: r.node, Hub: r.hub, Lease: r.lessor, Login: r.login, Lead: r.local.CallLeader,
 		Connected: func(member uint64) time.Time { return r.port.MemberStats(member).Since },
 		IsRemoved: r.isRemoved, KeepsPeerTLS: r.local.AllUseTLS,
-		EtcdImage: r.newEtcdImage(), BackupPublicKey: r.backupPublicKey,
+		EtcdImage: r.newEtcdImage(), BackupPublicKey: backupPublicKey,
 		CertUsers: c.ClientTLS.ClientAuth, RelaxedReconfig: !c.StrictReconfig, MaxLearners: c.MaxLearners,
 		MaxTxnOps: c.MaxTxnOps, MaxRequestBytes: c.MaxRequestBytes, QuotaBytes: c.QuotaBytes,
 		AnswerBytes: c.Plan().Answers, Memory: r.budget, ElectionTimeout: c.Election,
@@ -121,13 +118,12 @@ func (s *services) healthRead(ctx context.Context, serializable bool) error {
 
 // runBackground starts what runs until Stop.
 func (s *services) runBackground(p *peering) error {
-	s.removeSnapshotLeftovers()
-	snapshots, closeBucket, err := s.newSnapshotKeeper()
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithCancel(socket.WithCounter(context.Background(), &s.uploaded))
 	s.life.callAt(stepEndWork, cancel)
+	if err := p.backup.StartSnapshots(ctx); err != nil {
+		return err
+	}
+
 	// Owner: lifecycle; each ends when Stop cancels ctx.
 	run := func(loop func(context.Context)) { s.life.wg.Go(func() { loop(ctx) }) }
 	// Config.Validate returns the error.
@@ -168,13 +164,7 @@ func (s *services) runBackground(p *peering) error {
 	if p.gossip != nil {
 		run(p.closeMovedConnections)
 	}
-	if snapshots != nil {
-		run(func(ctx context.Context) {
-			defer closeBucket()
-			snapshots.Run(ctx)
-		})
-	}
-	return s.backup.start(ctx)
+	return p.backup.Start(ctx)
 }
 
 // awaitLeader waits until this member has caught up with the leader. If that takes long, the member serves

@@ -30,9 +30,9 @@ func wantBackup(t *testing.T, members []*member, want Backup, keys archive.Recov
 	t.Helper()
 	for _, m := range members {
 		testtime.Until(t, m.cfg.Name+" to follow", func() bool {
-			r := m.backup.running.Load()
-			return r != nil && r.plan.Place == want.Place && r.plan.PublicKey == want.PublicKey &&
-				m.backupPublicKey() == want.PublicKey && !r.plan.isRemembered
+			r := m.backup.Running.Load()
+			return r != nil && r.Plan.Place == want.Place && r.Plan.PublicKey == want.PublicKey &&
+				m.backup.PublicKey() == want.PublicKey && !r.Plan.IsRemembered
 		})
 	}
 	members[0].putAfterElection("a", "1")
@@ -80,7 +80,7 @@ func testBackupIsSetOnce(t *testing.T) {
 	wantBackup(t, members[1:], cfgs[2].Backup, keys)
 	cfgs[0].Backup.Retention = 30
 	members[0] = start(t, cfgs[0])
-	testtime.Until(t, "the new retention", func() bool { return members[1].backup.plan().Retention == 30 })
+	testtime.Until(t, "the new retention", func() bool { return members[1].backup.Plan().Retention == 30 })
 	wantBackup(t, members, cfgs[2].Backup, keys)
 	if differs() {
 		t.Error("the settings still differ")
@@ -90,8 +90,8 @@ func testBackupIsSetOnce(t *testing.T) {
 	restart(2)
 	testtime.Until(t, "the end", func() bool { return adminOf(t, cfgs[1].DataDir).EndBackup(t.Context()) == nil })
 	for _, m := range members {
-		testtime.Until(t, m.cfg.Name+" to end its backup", func() bool { return m.backup.report() == nil })
-		if got := m.backupPublicKey(); got != cfgs[2].Backup.PublicKey {
+		testtime.Until(t, m.cfg.Name+" to end its backup", func() bool { return m.backup.Report() == nil })
+		if got := m.backup.PublicKey(); got != cfgs[2].Backup.PublicKey {
 			t.Errorf("%s encrypts its snapshots with the retired key %q", m.cfg.Name, got)
 		}
 	}

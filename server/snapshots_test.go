@@ -29,7 +29,7 @@ func testSnapshotsOfMember(t *testing.T) {
 	cfg.Name = "board 1"
 	m := start(t, cfg)
 	m.put("k", "v")
-	keeper, release, err := m.newSnapshotKeeper()
+	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func testSnapshotsOff(t *testing.T) {
 			t.Error(err)
 		}
 		m := start(t, cfg)
-		if keeper, _, err := m.newSnapshotKeeper(); keeper != nil || err != nil {
+		if keeper, _, err := m.backup.NewKeeper(); keeper != nil || err != nil {
 			t.Errorf("with the schedule %q: got %v, %v; want no snapshots", off, keeper, err)
 		}
 	}
@@ -141,7 +141,7 @@ func testPruneThreeUnderLoad(t *testing.T) {
 	var keepers sync.WaitGroup
 	var before [3]int64 // writes that each member acknowledged before its last snapshot
 	for i, m := range members {
-		keeper, release, err := m.newSnapshotKeeper()
+		keeper, release, err := m.backup.NewKeeper()
 		if err != nil {
 			t.Fatal(err)
 		}

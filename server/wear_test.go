@@ -10,7 +10,7 @@ func TestWearOfAllLayers(t *testing.T) { simulate(t, testWearOfAllLayers) }
 func testWearOfAllLayers(t *testing.T) {
 	m := start(t, newConfig(t))
 	m.put("k", "v")
-	keeper, release, err := m.newSnapshotKeeper()
+	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package server
+package backups
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -22,19 +21,23 @@ import (
 	"limpet/internal/shell"
 	"limpet/internal/site"
 	"limpet/internal/wait"
+	"limpet/server/internal/peercall"
 )
 
-// sharedBackupMethod is the method of the peer port that returns a sharedbackup.Shared.
-const sharedBackupMethod = "SharedBackup"
+// SharedMethod is the method of the peer port that returns a sharedbackup.Shared.
+const SharedMethod = "SharedBackup"
 
-// serveSharedBackup implements sharedBackupMethod.
-func (l *laterParts) serveSharedBackup(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-	s := l.services.Load()
-	if s == nil {
-		return nil, errInNoCluster
+// ErrCannotShare means that Share has no settings to share.
+var ErrCannotShare = errors.New("the member does not serve, or runs without --backup")
+
+// ServeShared implements SharedMethod.
+func (b *Runner) ServeShared(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+	if b.shared.Load() == nil {
+		return nil, peercall.ErrInNoCluster
 	}
-	shared := s.backup.shared.Load().Shared
-	if s.cfg.Tokens == nil || !s.local.AllUseTLS() {
+
+	shared := b.shared.Load().Shared
+	if b.Settings.Tokens == nil || !b.Local.AllUseTLS() {
 		shared = shared.WithoutSecrets()
 	}
 	data, err := json.Marshal(shared)
@@ -43,22 +46,22 @@ func (l *laterParts) serveSharedBackup(context.Context, *wrapperspb.BytesValue) 
 
 // updateShared takes newer settings from the other members, and then the changes in this member's flags. Then it
 // calls change, unless that is nil.
-func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedbackup.State) sharedbackup.State) error {
+func (b *Runner) updateShared(ctx context.Context, change func(sharedbackup.State) sharedbackup.State) error {
 	var others []string
-	for _, m := range b.node.Membership().Boards() {
-		if m.ID != b.self {
+	for _, m := range b.Node().Membership().Boards() {
+		if m.ID != b.self() {
 			others = append(others, site.ID(m.ID).String())
 		}
 	}
-	answers := askBoards[sharedbackup.Shared](ctx, b.local, others, sharedBackupMethod)
+	answers := peercall.AskBoards[sharedbackup.Shared](ctx, b.Local, others, SharedMethod)
 	b.sharedMu.Lock()
 	defer b.sharedMu.Unlock()
-	old, id := *b.shared.Load(), site.ID(b.clusterID())
+	old, id := *b.shared.Load(), site.ID(b.ClusterID())
 	next := old
 	if b.isRehearsalWith(old) {
 		next = sharedbackup.State{Own: b.own}
 	}
-	if known := b.node.Membership().Backup; known != nil && next.Number == 0 { // the first order replaces it
+	if known := b.Node().Membership().Backup; known != nil && next.Number == 0 { // the first order replaces it
 		next.Retired = next.Retired.Add(sharedbackup.Settings{Backup: *known})
 	}
 	byNumber := func(a, b *sharedbackup.Shared) int { return cmp.Compare(a.Number, b.Number) }
@@ -75,9 +78,9 @@ func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedb
 		next = change(next)
 	}
 	// A new card has only the flags of limpet backup enable.
-	past := sharedbackup.Retired(b.cfg.Identity.BackupValues)
-	wasEnabled := past != "" || b.cfg.K3s || slices.Contains(b.own.Include, kubeservers.K3sSettingsFolder)
-	isRestored := len(others) == 0 && b.cfg.Identity.Fresh
+	past := sharedbackup.Retired(b.Settings.Identity.BackupValues)
+	wasEnabled := past != "" || b.Settings.K3s || slices.Contains(b.own.Include, kubeservers.K3sSettingsFolder)
+	isRestored := len(others) == 0 && b.Settings.Identity.Fresh
 	if next.Number == 0 && b.own.Place != "" && wasEnabled && isRestored {
 		next.Retired = past
 		next = next.With(b.own)
@@ -88,7 +91,7 @@ func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedb
 	var err error
 	isChanged := !b.isSaved || !reflect.DeepEqual(next, old)
 	if isChanged && next.Number+old.Number != 0 {
-		err = next.Save(&b.cfg.Config)
+		err = next.Save(&b.Settings.Config)
 		b.isSaved = err == nil
 	}
 	if err == nil || change == nil { // a restart would undo an order that is not stored
@@ -101,50 +104,41 @@ func (b *continuousBackup) updateShared(ctx context.Context, change func(sharedb
 }
 
 // isRehearsalWith reports whether the member is a declared rehearsal, and s is left from its time in the real cluster.
-func (b *continuousBackup) isRehearsalWith(s sharedbackup.State) bool {
-	id := b.dir.Identity()
+func (b *Runner) isRehearsalWith(s sharedbackup.State) bool {
+	id := b.Dir.Identity()
 	return id.Site.IsTrial && !id.Site.IsGuessed && b.own.Place == "" && s.Cluster != site.ID(id.Cluster())
 }
 
-// shareBackup implements Admin.ShareBackup.
-func (a *adminServer) shareBackup(w http.ResponseWriter, r *http.Request) {
-	a.action(func(ctx context.Context) error {
-		s, flags := a.later.caughtUp(), r.URL.Query()["flag"]
-		if s == nil || s.backup.own.Place == "" && flags == nil {
-			return errors.New("the member does not serve, or runs without --backup")
+// Share makes all members use the settings of this one. With the names of flags, it changes only those.
+func (b *Runner) Share(ctx context.Context, flags []string) error {
+	if b.own.Place == "" && flags == nil {
+		return ErrCannotShare
+	}
+
+	defer wait.Signal(b.Changed)
+	return b.updateShared(ctx, func(state sharedbackup.State) sharedbackup.State {
+		if flags == nil {
+			return state.With(b.own)
 		}
-		defer wait.Signal(s.backup.membersChanged)
-		return s.backup.updateShared(ctx, func(state sharedbackup.State) sharedbackup.State {
-			if flags == nil {
-				return state.With(s.backup.own)
-			}
-			return state.Order(s.backup.own, flags)
-		})
-	})(w, r)
+		return state.Order(b.own, flags)
+	})
 }
 
-// rollBackBackup implements Admin.RollBackBackup.
-func (a *adminServer) rollBackBackup(w http.ResponseWriter, r *http.Request) {
-	a.backupAction(func(b *continuousBackup, ctx context.Context) error {
-		var before sharedbackup.Settings
-		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAdminAnswer)).Decode(&before); err != nil {
-			return err
-		}
-
-		defer wait.Signal(b.membersChanged)
-		return b.updateShared(ctx, func(s sharedbackup.State) sharedbackup.State { return s.RollBack(before) })
-	})(w, r)
+// RollBack gives the cluster the settings that it had before an edit of flags.
+func (b *Runner) RollBack(ctx context.Context, before sharedbackup.Settings) error {
+	defer wait.Signal(b.Changed)
+	return b.updateShared(ctx, func(s sharedbackup.State) sharedbackup.State { return s.RollBack(before) })
 }
 
-// addHealth lets a report compare the backup settings of the members.
-func (b *continuousBackup) addHealth(h *cluster.Health) {
+// AddHealth lets a report compare the backup settings of the members.
+func (b *Runner) AddHealth(h *cluster.Health) {
 	b.addUnusedFlags(h)
-	running := b.running.Load()
+	running := b.Running.Load()
 	if running == nil {
 		return
 	}
-	p := running.plan
-	own := slices.Concat(b.cfg.Backup.Include, kubeservers.K3sFiles)
+	p := running.Plan
+	own := slices.Concat(b.Settings.Backup.Include, kubeservers.K3sFiles)
 	missing := slices.DeleteFunc(slices.Clone(p.Include), func(path string) bool { return slices.Contains(own, path) })
 	if list := strings.Join(missing, ","); list != "" {
 		kind := finding.BackupLacksFiles.At(finding.Note).Advise("If these files exist on that node, include them:")
@@ -157,7 +151,7 @@ func (b *continuousBackup) addHealth(h *cluster.Health) {
 
 // addUnusedFlags reports the backup flags of this member that are not in force. A key may have been replaced after a
 // theft. So the command of the finding keeps the cluster's values, and no text has the member's key.
-func (b *continuousBackup) addUnusedFlags(h *cluster.Health) {
+func (b *Runner) addUnusedFlags(h *cluster.Health) {
 	shared := b.shared.Load()
 	if shared == nil || shared.Number == 0 {
 		return
@@ -167,7 +161,7 @@ func (b *continuousBackup) addUnusedFlags(h *cluster.Health) {
 	own := settings.BackupFlags(settings.BackupOfRecord(&b.own.Backup))
 	placeholders := map[string]string{"backup-public-key": "KEY", "s3-access-key": "ID"}
 	for _, flag := range b.own.Differences(shared.Settings) {
-		if value := cmp.Or(placeholders[flag], own[flag], b.cfg.Given.Flags[flag]); value != "" { // else a default
+		if value := cmp.Or(placeholders[flag], own[flag], b.Settings.Given.Flags[flag]); value != "" { // else a default
 			unused = append(unused, "--"+flag, value)
 		}
 	}

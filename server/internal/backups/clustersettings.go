@@ -1,4 +1,4 @@
-package server
+package backups
 
 import (
 	"cmp"
@@ -30,16 +30,17 @@ const (
 	askSharedEvery = time.Minute
 )
 
-// backupPlan has the settings with which a member uploads. Without a place, there is no backup.
-type backupPlan struct {
-	Backup
+// Plan has the settings with which a member uploads. Without a place, there is no backup.
+type Plan struct {
+	settings.Backup
 	keys         backup.S3
-	isRemembered bool // it is only what the cluster remembers
+	IsRemembered bool // it is only what the cluster remembers
 	fromCluster  bool // see archive.Config
 }
 
-func (b *continuousBackup) plan() (p backupPlan) {
-	stored, members := *b.shared.Load(), b.node.Membership()
+// Plan returns the settings with which this member should upload now.
+func (b *Runner) Plan() (p Plan) {
+	stored, members := *b.shared.Load(), b.Node().Membership()
 	mayHaveMissedOrder := !b.isInformed.Load() && len(members.Boards()) > 1 && stored.Number > 1
 	if mayHaveMissedOrder {
 		stored.Displaced = "" // that order would have made the edits final
@@ -49,10 +50,10 @@ func (b *continuousBackup) plan() (p backupPlan) {
 	if mayHaveMissedOrder && shared.Number == stored.Number {
 		shared.Settings = shared.AsRemembered(members.Backup)
 	}
-	p.Backup, p.keys = shared.Resolve(&b.cfg.Config)
+	p.Backup, p.keys = shared.Resolve(&b.Settings.Config)
 	p.fromCluster = shared.Place != "" && shared.Place != b.own.Place && len(members.Boards()) > 1
 	if p.Place == "" && members.Backup != nil && !shared.IsDisabled() {
-		p.Backup, p.isRemembered, p.fromCluster = settings.BackupOfRecord(members.Backup), true, true
+		p.Backup, p.IsRemembered, p.fromCluster = settings.BackupOfRecord(members.Backup), true, true
 		p.PublicKey = cmp.Or(shared.Key(b.own.PublicKey), p.PublicKey) // a member with a key ships nothing in clear
 	}
 	return p
@@ -61,14 +62,14 @@ func (b *continuousBackup) plan() (p backupPlan) {
 // follow keeps the backup running with the current settings, until ctx ends. stop ends the uploads with those in
 // used. They begin when follow closes ready, after the first report: during the first base, a report would make the
 // revisions up to the next segment a gap.
-func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop func(), ready chan struct{}) {
+func (b *Runner) follow(ctx context.Context, used Plan, stop func(), ready chan struct{}) {
 	begin := sync.OnceFunc(func() { close(ready) })
 	mayReplace, reported := true, b.shared.Load().Number
 	for retry := rememberRetry; ctx.Err() == nil; retry = min(2*retry, askSharedEvery) {
-		if err := b.updateShared(ctx, nil); err != nil && b.log.Notices.Add("shared-backup", err.Error()) {
-			b.log.Warn(err.Error())
+		if err := b.updateShared(ctx, nil); err != nil && b.Log.Notices.Add("shared-backup", err.Error()) {
+			b.Log.Warn(err.Error())
 		}
-		number, next, pause := b.shared.Load().Number, b.plan(), wait.UntilTick(askSharedEvery)
+		number, next, pause := b.shared.Load().Number, b.Plan(), wait.UntilTick(askSharedEvery)
 		if b.lacksAnswers.Load() {
 			pause = min(pause, retry)
 		}
@@ -85,7 +86,7 @@ func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop fun
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
-		case <-b.membersChanged:
+		case <-b.Changed:
 			retry = rememberRetry
 		}
 	}
@@ -94,39 +95,39 @@ func (b *continuousBackup) follow(ctx context.Context, used backupPlan, stop fun
 // reportSettings makes the cluster remember p. mayReplace is set only once after the start, so that members with
 // different flags do not take turns. It never drops the key of a place. New shared settings are reported also if only
 // their secret has changed, so that the others ask for them.
-func (b *continuousBackup) reportSettings(ctx context.Context, p backupPlan, mayReplace, isNew bool) (err error) {
-	own, known := settings.RecordOfBackup(p.Backup, p.keys), b.node.Membership().Backup
+func (b *Runner) reportSettings(ctx context.Context, p Plan, mayReplace, isNew bool) (err error) {
+	own, known := settings.RecordOfBackup(p.Backup, p.keys), b.Node().Membership().Backup
 	if p.Place == "" && known != nil && isNew { // this member may have reported it before it heard of its end
-		_, err = b.node.Propose(ctx, &txn.Backup{})
+		_, err = b.Node().Propose(ctx, &txn.Backup{})
 	}
-	if p.Place == "" || p.isRemembered {
+	if p.Place == "" || p.IsRemembered {
 		return err
 	}
 	dropsKey := known != nil && known.Place == own.Place && known.PublicKey != "" && own.PublicKey == ""
 	replaces := mayReplace && !dropsKey && !reflect.DeepEqual(known, own)
 	if known == nil || replaces || isNew {
-		_, err = b.node.Propose(ctx, own)
+		_, err = b.Node().Propose(ctx, own)
 	}
 	return err
 }
 
 // shipOrReport is startShipper for settings that may not work on this member. Its state then has the error.
-func (b *continuousBackup) shipOrReport(ctx context.Context, p backupPlan, ready <-chan struct{}) (stop func()) {
+func (b *Runner) shipOrReport(ctx context.Context, p Plan, ready <-chan struct{}) (stop func()) {
 	if p.Place == "" {
-		if b.running.Swap(nil) != nil {
-			b.log.Info("the continuous backup was ended")
+		if b.Running.Swap(nil) != nil {
+			b.Log.Info("the continuous backup was ended")
 		}
-		b.reportLineage(Backup{}, archive.Lineage{})
+		b.reportLineage(settings.Backup{}, archive.Lineage{})
 		return func() {}
 	}
-	b.log.Info("this member uses the backup settings of its cluster", "place", p.Place)
+	b.Log.Info("this member uses the backup settings of its cluster", "place", p.Place)
 	stop, err := b.startShipper(ctx, p, ready)
 	if err == nil {
 		return stop
 	}
-	b.log.Error("this member cannot upload the backup of its cluster", "error", err)
+	b.Log.Error("this member cannot upload the backup of its cluster", "error", err)
 	since := time.Now()
-	b.running.Store(&runningBackup{plan: p, state: func() archive.State {
+	b.Running.Store(&Upload{Plan: p, state: func() archive.State {
 		return archive.State{
 			Place: p.Place, FullPlace: p.Place, FromCluster: true, Error: err.Error(),
 			IntervalMs: p.Interval.Milliseconds(), GenerationMs: p.Generation.Milliseconds(),
@@ -136,16 +137,14 @@ func (b *continuousBackup) shipOrReport(ctx context.Context, p backupPlan, ready
 	return func() {}
 }
 
-// end makes the cluster forget its backup, unless a member that answers has --backup.
-func (b *continuousBackup) end(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
-	defer cancel()
-	if err := b.node.ReadIndex(ctx); err != nil {
+// End makes the cluster forget its backup, unless a member that answers has --backup.
+func (b *Runner) End(ctx context.Context) error {
+	if err := b.Node().ReadIndex(ctx); err != nil {
 		return err
 	}
 	var owners []string
-	for _, m := range b.local.Report(ctx).Members {
-		lacksFlag := datadir.ParseID(m.ID) == b.self && b.own.Place == ""
+	for _, m := range b.Local.Report(ctx).Members {
+		lacksFlag := datadir.ParseID(m.ID) == b.self() && b.own.Place == ""
 		if m.Backup != nil && !m.Backup.FromCluster && !lacksFlag {
 			owners = append(owners, m.Name)
 		}
@@ -154,7 +153,7 @@ func (b *continuousBackup) end(ctx context.Context) error {
 		return fmt.Errorf("the backup continues, since --backup is set on %s: run limpet backup disable instead",
 			strings.Join(owners, ", "))
 	}
-	if b.node.Membership().Backup == nil && !b.shared.Load().IsDisabled() {
+	if b.Node().Membership().Backup == nil && !b.shared.Load().IsDisabled() {
 		return errors.New("this cluster has no continuous backup")
 	}
 	if b.shared.Load().Number != 0 {
@@ -163,19 +162,17 @@ func (b *continuousBackup) end(ctx context.Context) error {
 			return err
 		}
 	}
-	_, err := b.node.Propose(ctx, &txn.Backup{})
+	_, err := b.Node().Propose(ctx, &txn.Backup{})
 	return err
 }
 
-// disable ends the backup on all members, whatever their flags say.
-func (b *continuousBackup) disable(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout*2/3) // the client must get the answer before its own timeout
-	defer cancel()
-	if err := b.node.ReadIndex(ctx); err != nil {
+// Disable ends the backup on all members, whatever their flags say.
+func (b *Runner) Disable(ctx context.Context) error {
+	if err := b.Node().ReadIndex(ctx); err != nil {
 		return fmt.Errorf("the cluster has no quorum, so nothing was changed: %w", err)
 	}
-	known, others := b.node.Membership().Backup, b.others(ctx)
-	if known == nil && b.report() == nil {
+	known, others := b.Node().Membership().Backup, b.others(ctx)
+	if known == nil && b.Report() == nil {
 		return nil
 	}
 	err := b.updateShared(ctx, func(s sharedbackup.State) sharedbackup.State {
@@ -190,7 +187,7 @@ func (b *continuousBackup) disable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer wait.Signal(b.membersChanged)
-	_, err = b.node.Propose(ctx, &txn.Backup{})
+	defer wait.Signal(b.Changed)
+	_, err = b.Node().Propose(ctx, &txn.Backup{})
 	return err
 }

@@ -1,4 +1,4 @@
-package server
+package backups
 
 import (
 	"maps"
@@ -6,43 +6,31 @@ import (
 	"strings"
 
 	"limpet/archive"
-	"limpet/cluster"
 	"limpet/internal/member/settings"
 	"limpet/server/datadir"
 )
 
-// BoardID returns an ID of this machine that stays the same with a new card; it is empty if there is none.
-func BoardID() string { return settings.BoardID("/sys") }
-
-// ClusterBackupFlags returns the flags, by their names, for the backup that a cluster remembers.
-func ClusterBackupFlags(r *cluster.Report) map[string]string {
-	if r.Backup == nil {
-		return nil
-	}
-	return settings.BackupFlags(settings.BackupOfRecord(r.Backup))
-}
-
-// settings returns the function with which the shipper of o reads the settings of this member. o may have
-// come from the cluster.
-func (b *continuousBackup) settings(o backupPlan) func() archive.Settings {
+// settingsReader returns the function with which the shipper of o reads the settings of this member. o may
+// have come from the cluster.
+func (b *Runner) settingsReader(o Plan) func() archive.Settings {
 	flags := map[string]string{}
-	maps.Copy(flags, b.cfg.Given.Flags)
-	if o.isRemembered || b.shared.Load().Number != 0 {
-		o.Include = b.cfg.Backup.Include
+	maps.Copy(flags, b.Settings.Given.Flags)
+	if o.IsRemembered || b.shared.Load().Number != 0 {
+		o.Include = b.Settings.Backup.Include
 		maps.DeleteFunc(flags, func(name, _ string) bool { return strings.HasPrefix(name, "backup") })
 		maps.Copy(flags, settings.BackupFlags(o.Backup))
 	}
-	secret := b.cfg.Snapshots.S3.SecretKey
-	if o.keys != b.cfg.Snapshots.S3 && !b.cfg.Snapshots.S3.Given() {
+	secret := b.Settings.Snapshots.S3.SecretKey
+	if o.keys != b.Settings.Snapshots.S3 && !b.Settings.Snapshots.S3.Given() {
 		maps.DeleteFunc(flags, func(name, _ string) bool { return strings.HasPrefix(name, "s3-") })
 		flags["s3-access-key"], secret = o.keys.AccessKey, o.keys.SecretKey
 	}
 	fixed := archive.Settings{
-		Name: b.cfg.MemberName(), Board: BoardID(), Flags: flags,
-		HasToken: b.cfg.Keyring != nil, S3SecretKey: secret,
+		Name: b.Settings.MemberName(), Board: settings.BoardID("/sys"), Flags: flags,
+		HasToken: b.Settings.Keyring != nil, S3SecretKey: secret,
 	}
 	if !fixed.HasToken {
-		if secret, err := datadir.ReadAutoTLSSecret(b.cfg.DataDir); err == nil {
+		if secret, err := datadir.ReadAutoTLSSecret(b.Settings.DataDir); err == nil {
 			fixed.AutoTLSSecret = secret.Reveal()
 		}
 	}
@@ -51,7 +39,7 @@ func (b *continuousBackup) settings(o backupPlan) func() archive.Settings {
 	return func() archive.Settings {
 		now := fixed
 		if now.HasToken {
-			now.Token = b.cfg.Keyring.InUse().Reveal()
+			now.Token = b.Settings.Keyring.InUse().Reveal()
 		}
 		if o.PublicKey == "" {
 			return now
@@ -59,7 +47,7 @@ func (b *continuousBackup) settings(o backupPlan) func() archive.Settings {
 		if shared := b.shared.Load(); shared.Number != 0 {
 			now.BackupValues = string(shared.Retired.Add(shared.Settings))
 		}
-		for _, path := range b.cfg.Given.Files {
+		for _, path := range b.Settings.Given.Files {
 			if data, ok := readRegularFile(path); ok {
 				files[path] = data
 			}
