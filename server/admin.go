@@ -22,6 +22,7 @@ import (
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 	"limpet/server/internal/backups"
+	"limpet/server/internal/health"
 	"limpet/server/internal/peercall"
 )
 
@@ -64,6 +65,7 @@ type adminServer struct {
 	*environment
 	local   *cluster.Local
 	backup  *backups.Runner
+	health  *health.Monitor
 	later   *laterParts
 	console *consolePort
 }
@@ -167,6 +169,10 @@ type RunningSettings struct {
 func (a *adminServer) settings(w http.ResponseWriter, _ *http.Request) {
 	running := RunningSettings{a.cfg.Given.Flags, a.cfg.ListenClientURLs, a.cfg.ListenClientHTTPURLs}
 	_ = json.NewEncoder(w).Encode(running) // an error means that the client has gone
+}
+
+func (a *adminServer) bugReport(w http.ResponseWriter, r *http.Request) {
+	_ = json.NewEncoder(w).Encode(a.health.BugReport(r.Context(), a.local)) // an error means that the client has gone
 }
 
 // action returns a handler that runs do, and then answers with the report of the cluster.

@@ -17,13 +17,13 @@ import (
 	"limpet/internal/finding"
 	"limpet/internal/localnet"
 	"limpet/internal/member/keymemory"
-	"limpet/internal/member/kubeservers"
 	"limpet/internal/member/settings"
 	"limpet/peer"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/backups"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/health"
 	"limpet/server/internal/repair"
 )
 
@@ -33,8 +33,6 @@ type peering struct {
 	dir             *datadir.Dir
 	disks           *diskspace.Monitor
 	events          *events.Log
-	monitor         *monitor
-	kubeServers     kubeservers.Tracker
 	tokens          *datadir.TokenStore // nil: the member has no token
 	gossip          *discovery.Gossip   // nil: the member does not gossip
 	gossipChanged   chan struct{}       // holds one
@@ -51,6 +49,7 @@ type peering struct {
 	repair     *repair.Repairer
 	comparison *repair.Comparison
 	backup     backups.Runner
+	health     *health.Monitor
 }
 
 // openPeering opens gossip, and serves other members on the listeners.
@@ -62,7 +61,10 @@ func openPeering(
 	p.opening = make(chan struct{})
 	defer close(p.opening)
 	p.openEvents()
-	p.monitor = newMonitor(env, p.events)
+	p.health = health.New(health.Config{
+		Settings: p.cfg, Log: p.log, RecentLog: p.recentLog, Events: p.events, Metrics: p.metrics, Wear: p.wear,
+		Dir: dir, Backup: &p.backup, Store: later.store.Load, Node: later.node.Load, WaitsForAuth: later.waitsForAuth,
+	})
 	p.network, p.listenAddresses = p.cfg.PeerNetwork(), specificAddresses(listeners)
 	self := dir.Identity().Member()
 	secure, err := p.cfg.ChoosePeerTLS(self, p.cfg.AcceptsAnybody())
@@ -159,12 +161,12 @@ func (p *peering) newLocal(scheme string, addr net.Addr, roster *cluster.Roster)
 		Events:        p.events,
 		HasLostWrites: p.hasOtherHistory.Load,
 		KeyMemory:     c.Plan().Keys,
-		Health:        (&healthReader{peering: p, shared: settings.Compared(c.Config)}).health,
+		Health:        p.health.Facts,
 		// Package cluster calls these only after SetNode.
 		KeyGuard:       func() *keymemory.Guard { return p.later.replica.Load().keyMemory },
 		DiskErr:        func() error { return p.later.replica.Load().diskErr() },
-		Data:           p.dataFacts,
-		K3s:            p.countK3s,
+		Data:           p.health.DataFacts,
+		K3s:            p.health.CountK3s,
 		NoData:         func() bool { return p.later.replica.Load().isUnwritten() },
 		OnOtherCluster: func(other *cluster.Description) { p.later.replica.Load().onOtherCluster(other) },
 		Backup:         p.backup.Report,
@@ -212,12 +214,10 @@ func chooseLocalAddr(c *settings.Start, log *finding.Log) netip.Addr {
 
 // methods returns the methods of the peer port, besides those of package cluster.
 func (p *peering) methods() []grpc.MethodDesc {
-	return []grpc.MethodDesc{
+	return append(p.health.Methods(p.local),
 		cluster.Method("Part", p.comparison.ServePart),
 		cluster.Method("Rebuild", p.comparison.ServeRebuild),
 		cluster.Method("Curves", p.later.serveCurves),
-		cluster.Method(bugReportMethod, p.serveBugReport),
-		cluster.Method(viewMethod, p.monitor.serveView),
 		cluster.Method(backups.SharedMethod, p.backup.ServeShared),
 		leaderMethod(p.later, "MemberAdd", (*api.Server).LeadMemberAdd),
 		leaderMethod(p.later, "MemberRemove", (*api.Server).LeadMemberRemove),
@@ -225,7 +225,7 @@ func (p *peering) methods() []grpc.MethodDesc {
 		leaderMethod(p.later, "MemberPromote", (*api.Server).LeadMemberPromote),
 		leaderMethod(p.later, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
 		leaderMethod(p.later, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
-	}
+	)
 }
 
 // specificAddresses returns the IP addresses and ports of listeners, loopback last; none if one listens on all.

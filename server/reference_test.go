@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"limpet/docs/doctest"
+	"limpet/server/internal/health"
 )
 
 // metric describes a metric of a member.
@@ -92,7 +93,7 @@ func testReferenceOfMetrics(t *testing.T) {
 		}
 	}
 	// Metrics that these members would not set otherwise.
-	time.Sleep(2 * lookDelay) // for the findings
+	time.Sleep(2 * health.LookDelay) // for the findings
 	other := three[1].dir.Identity().Member()
 	three[0].metrics.API.NotPromoted.WithLabelValues("")
 	three[0].metrics.Images.Send(other)(true)

@@ -14,6 +14,7 @@ import (
 	"limpet/api"
 	"limpet/auth"
 	"limpet/cluster"
+	"limpet/internal/disks"
 	"limpet/internal/member/diskalarm"
 	"limpet/internal/member/keymemory"
 	"limpet/internal/member/settings"
@@ -310,4 +311,14 @@ func (e *environment) onBroken(err error) {
 		err = fmt.Errorf("%w: %w", repair.ErrStartAgain, err)
 	}
 	e.life.fail(err)
+}
+
+// showDisksToMeter lets each report of the wear look at the member's disks.
+func (p *peering) showDisksToMeter() {
+	logDir := p.dir.RaftLog()
+	p.wear.CheckMount(func() bool { return disks.Of(logDir).LacksLazytime })
+	if p.cfg.Machine == nil {
+		p.wear.SetFileSystem(disks.Of(logDir).FileSystem)
+		p.wear.CheckDevice(func() *disks.Device { return disks.MostWritten(p.dir.Disks()) })
+	}
 }

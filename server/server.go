@@ -210,14 +210,15 @@ func (s *Server) openPeers(context.Context) (err error) {
 	if s.peering, err = openPeering(s.environment, s.dir, s.disks, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
-	admin := &adminServer{s.environment, s.peering.local, &s.peering.backup, &s.later, &s.ports.console}
+	p := s.peering
+	admin := &adminServer{s.environment, p.local, &p.backup, p.health, &s.later, &s.ports.console}
 	admin.serve(s.dir.Path())
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
 	// Owner: lifecycle; ends when Stop cancels ctx.
-	s.life.wg.Go(func() { s.peering.monitor.run(ctx, s.peering.local) })
+	s.life.wg.Go(func() { s.peering.health.Run(ctx, s.peering.local) })
 	// Owner: lifecycle; ends when Stop cancels ctx.
-	s.life.wg.Go(func() { s.peering.sampleKubeServers(ctx) })
+	s.life.wg.Go(func() { s.peering.health.SampleKubeServers(ctx) })
 	return nil
 }
 

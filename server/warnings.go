@@ -136,15 +136,3 @@ func logInitialCluster(c *settings.Start, log *finding.Log) {
 			"and the flag only adds addresses to try", "difference", err)
 	}
 }
-
-// openFinding says that the URLs need no credentials. Only the member knows the command that closes them. The report
-// decides the level, and drops the finding if the URLs are on loopback and all members are alike.
-func openFinding(c *settings.Start, urls []string) finding.Finding {
-	f := finding.OpenMember(urls)
-	if c.ClientTLS.Cert != "" && c.ClientTLS.TrustedCA == "" { // the operator must choose a CA
-		return f
-	}
-
-	f.Command = settings.RequireCertsCommand(c)
-	return f
-}

@@ -1,4 +1,4 @@
-// Package peercall answers: how does a member ask several others the same question?
+// Package peercall answers: how do members ask each other a question whose answer is JSON?
 package peercall
 
 import (
@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/cluster"
@@ -16,6 +17,14 @@ import (
 
 // ErrInNoCluster is the answer of a member that cannot answer before it is in a cluster.
 var ErrInNoCluster = errors.New("this member is not in a cluster yet")
+
+// Method describes a method of the peer port that has no arguments, and returns the result of answer as JSON.
+func Method(name string, answer func(context.Context) any) grpc.MethodDesc {
+	return cluster.Method(name, func(ctx context.Context, _ *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
+		data, err := json.Marshal(answer(ctx))
+		return wrapperspb.Bytes(data), err
+	})
+}
 
 // AskBoards calls a method of the peer port that returns JSON. It returns the answers that arrive, by member ID.
 func AskBoards[T any](ctx context.Context, local *cluster.Local, ids []string, method string) map[string]*T {

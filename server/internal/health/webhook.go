@@ -1,4 +1,4 @@
-package server
+package health
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ func openWebhook(c *settings.Start) (*notify.Webhook, error) {
 }
 
 // webhookFindings returns a finding for cluster.Health if this member cannot post to its webhook.
-func (m *monitor) webhookFindings() finding.List {
+func (m *Monitor) webhookFindings() finding.List {
 	err := cmp.Or(m.urlErr, m.notifier.Failure())
 	if err == nil {
 		return nil

@@ -1,32 +1,39 @@
-package server
+package health
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/types/known/wrapperspb"
+	"google.golang.org/grpc"
 
+	"limpet/api/ops"
 	"limpet/cluster"
+	"limpet/internal/bugreport"
 	"limpet/internal/events"
 	"limpet/internal/finding"
 	"limpet/internal/member/kubeservers"
+	"limpet/internal/member/settings"
 	"limpet/internal/wait"
+	"limpet/raftfsm"
+	"limpet/server/datadir"
+	"limpet/server/internal/backups"
 	"limpet/server/internal/notify"
 	"limpet/server/internal/peercall"
+	"limpet/sqlstore"
+	"limpet/wear"
 )
 
 const (
 	// lookInterval is the time between two looks at the findings while nothing changes.
 	lookInterval = time.Minute
-	// lookDelay is the time from an event to the next look.
-	lookDelay = 5 * time.Second
+	// LookDelay is the time from an event to the next look.
+	LookDelay = 5 * time.Second
 	// findingSettle is how long a finding must be there, or gone, to be logged. An election is shorter.
 	findingSettle = 10 * time.Second
 	// viewMethod is the method of the peer port that returns a notify.View.
@@ -39,17 +46,42 @@ func hasOwnLine(f finding.Finding, name string) bool {
 	return finding.LoggedByAll.AppliesTo(f) || isAboutIt && finding.LoggedByOwner.AppliesTo(f)
 }
 
-// monitor looks at the findings now and then, and passes them on to the log, the events, the metrics and the webhook.
-type monitor struct {
-	events   *events.Log
-	log      *slog.Logger
+// Config has the parts of a member whose health is judged, and those that report it.
+type Config struct {
+	Settings  *settings.Start
+	Log       *finding.Log
+	RecentLog *bugreport.RecentLog
+	Events    *events.Log
+	Metrics   *ops.Metrics
+	Wear      *wear.Meter
+	Dir       *datadir.Dir
+	Backup    *backups.Runner
+
+	// Store and Node return nil until the database and the raft log are open.
+	Store func() *sqlstore.Store
+	Node  func() *raftfsm.Node
+	// WaitsForAuth reports whether the member serves no clients, since its data has lost authentication.
+	WaitsForAuth func() bool
+}
+
+// Monitor finds the facts about a member. It looks at the findings now and then, and passes them on to the log, the
+// events, the metrics and the webhook.
+type Monitor struct {
+	Config
+	shared      map[string]string // the OfCluster flags; only read
+	kubeServers kubeservers.Tracker
+
 	notifier *notify.Notifier
 	urlErr   error                        // why the URL of the webhook could not be read
 	latest   atomic.Pointer[finding.List] // nil before the first look
 
 	certificatesEnd, k3sServers, k3sRunning prometheus.Gauge
 
-	// The fields below are only for the goroutine of run.
+	mu      sync.Mutex      // guards reading and board
+	reading <-chan struct{} // is closed when the running readBoard has ended, or is late; nil if none runs
+	board   cluster.Health  // the last result
+
+	// The fields below are only for the goroutine of Run.
 	verdict  *events.Damper
 	findings map[string]*loggedFinding // by notify.Key; those that have ended stay, for their dampers
 }
@@ -59,19 +91,20 @@ type loggedFinding struct {
 	damper *events.Damper
 }
 
-func newMonitor(env *environment, all *events.Log) *monitor {
-	m := &monitor{events: all, log: env.log.Logger, findings: make(map[string]*loggedFinding)}
+// New returns a Monitor, and registers its metrics.
+func New(cfg Config) *Monitor {
+	m := &Monitor{Config: cfg, shared: settings.Compared(cfg.Settings.Config), findings: map[string]*loggedFinding{}}
 	var webhook *notify.Webhook
-	webhook, m.urlErr = openWebhook(env.cfg)
-	m.notifier = notify.New(notify.Config{Webhook: webhook, Events: all, Logger: m.log})
+	webhook, m.urlErr = openWebhook(m.Settings)
+	m.notifier = notify.New(notify.Config{Webhook: webhook, Events: m.Events, Logger: m.Log.Logger})
 	last := verdictText(nil)
-	for _, e := range all.All() {
+	for _, e := range m.Events.All() {
 		if e.Kind == events.Verdict {
 			last = e.Text[:strings.IndexAny(e.Text+":", ":(")]
 		}
 	}
 	m.verdict = events.NewDamper(strings.TrimSpace(last), findingSettle)
-	env.metrics.WatchFindings(m.latest.Load)
+	m.Metrics.WatchFindings(m.latest.Load)
 	m.certificatesEnd = prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "limpet_certificate_expiry_timestamp_seconds",
 		Help: "Unix time at which the first of this member's certificate files expires, at most a minute old; 0: none.",
@@ -84,19 +117,19 @@ func newMonitor(env *environment, all *events.Log) *monitor {
 		Name: "limpet_k3s_servers_running",
 		Help: "How many of limpet_k3s_servers have a running API server.",
 	})
-	env.metrics.Registry.MustRegister(m.certificatesEnd, m.k3sServers, m.k3sRunning)
+	m.Metrics.Registry.MustRegister(m.certificatesEnd, m.k3sServers, m.k3sRunning)
 	return m
 }
 
-// run looks until ctx ends. The event of the start causes the first look.
-func (m *monitor) run(ctx context.Context, local *cluster.Local) {
+// Run looks until ctx ends. The event of the start causes the first look.
+func (m *Monitor) Run(ctx context.Context, local *cluster.Local) {
 	for pause := lookInterval; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
-		case <-m.events.Added():
-			wait.Sleep(ctx.Done(), lookDelay)
+		case <-m.Events.Added():
+			wait.Sleep(ctx.Done(), LookDelay)
 		}
 		r := local.Report(ctx)
 		if ctx.Err() != nil {
@@ -125,7 +158,7 @@ func (m *monitor) run(ctx context.Context, local *cluster.Local) {
 }
 
 // logFindings logs the findings that have appeared or ended. It returns false if some are too young for that.
-func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
+func (m *Monitor) logFindings(r *cluster.Report) (isSettled bool) {
 	states := make(map[string]string) // empty for those that have ended
 	for _, f := range r.Findings.Problems() {
 		key := notify.Key(f)
@@ -147,13 +180,13 @@ func (m *monitor) logFindings(r *cluster.Report) (isSettled bool) {
 		}
 		if states[key] == "" {
 			if !slices.ContainsFunc(r.Findings, f.continuesAs) {
-				m.log.Info("a finding has cleared"+suffix, attrs...)
+				m.Log.Info("a finding has cleared"+suffix, attrs...)
 			}
 			continue
 		}
-		log := m.log.Warn // also if it is critical: the level error is for failures of this member, where they happen
+		log := m.Log.Warn // also if it is critical: the level error is for failures of this member, where they happen
 		if f.Level == finding.Note && !finding.Prominent.AppliesTo(f.Finding) {
-			log = m.log.Info
+			log = m.Log.Info
 		}
 		log("finding: "+f.Text+suffix, append(attrs, "remedy", strings.TrimSpace(f.Remedy+" "+f.Command))...)
 	}
@@ -168,7 +201,7 @@ func (f *loggedFinding) continuesAs(other finding.Finding) bool {
 }
 
 // noteVerdict adds an event if the verdict has changed. The list is sorted.
-func (m *monitor) noteVerdict(list finding.List) {
+func (m *Monitor) noteVerdict(list finding.List) {
 	text := verdictText(list)
 	suffix, isDue := m.verdict.Observe(text)
 	if !isDue {
@@ -179,16 +212,18 @@ func (m *monitor) noteVerdict(list finding.List) {
 		cause, _, _ := strings.Cut(list[0].Text, ". ")
 		text += ": " + strings.TrimSuffix(cause, ".")
 	}
-	m.events.Add(events.Verdict, isProblem, text+suffix)
+	m.Events.Add(events.Verdict, isProblem, text+suffix)
 }
 
 // verdictText returns the verdict as an event begins with it.
 func verdictText(list finding.List) string { return strings.ToLower(list.Verdict()) }
 
-// serveView implements viewMethod.
-func (m *monitor) serveView(context.Context, *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
-	data, err := json.Marshal(m.notifier.View())
-	return wrapperspb.Bytes(data), err
+// Methods returns the methods of the peer port with which other members ask this one.
+func (m *Monitor) Methods(local *cluster.Local) []grpc.MethodDesc {
+	return []grpc.MethodDesc{
+		peercall.Method(viewMethod, func(context.Context) any { return m.notifier.View() }),
+		peercall.Method(bugReportMethod, func(ctx context.Context) any { return m.bugReportPart(ctx, local) }),
+	}
 }
 
 // askViews returns the views of the other boards of r that answer, by their IDs. Earlier releases have none.

@@ -1,4 +1,4 @@
-package server
+package health
 
 import (
 	"log/slog"
@@ -14,7 +14,8 @@ import (
 func TestNoteAboutEveryMemberHasNotCleared(t *testing.T) {
 	testtime.Simulate(t, func(t *testing.T) {
 		var log strings.Builder
-		m := &monitor{log: slog.New(slog.NewTextHandler(&log, nil)), findings: map[string]*loggedFinding{}}
+		m := &Monitor{findings: map[string]*loggedFinding{}}
+		m.Log = &finding.Log{Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		wantCleared := func(want int, members ...string) {
 			t.Helper()
 			r := new(cluster.Report)
