@@ -4,6 +4,7 @@ package server
 
 import (
 	"limpet/internal/member/settings"
+	"limpet/server/internal/admin"
 	"limpet/server/internal/offline"
 )
 
@@ -218,6 +219,89 @@ type SideTLS = settings.SideTLS
 //	    Format    string // of the snapshots that clients get from the API: limpet or etcd; empty: limpet
 //	}
 type Snapshots = settings.Snapshots
+
+// Admin sends requests to the member that runs with a data directory on this machine.
+//
+//	type Admin struct {
+//	    // contains filtered or unexported fields
+//	}
+//
+//	// AcceptData ends the findings data-older and second-writer of the member.
+//	func (a *Admin) AcceptData(ctx context.Context) error
+//
+//	// BackUpFiles makes the member ship the results of archive.Bundle.Seal.
+//	func (a *Admin) BackUpFiles(ctx context.Context, sealed []byte, version uint64) error
+//
+//	// BugReport returns what each member adds to a bug report. An older member returns an error.
+//	func (a *Admin) BugReport(ctx context.Context) (parts []bugreport.Part, err error)
+//
+//	// Console returns how the member's console is opened. Its code replaces that of the call before.
+//	func (a *Admin) Console(ctx context.Context) (*ConsoleAccess, error)
+//
+//	// DisableBackup ends the continuous backup, also on members that have --backup. They follow within seconds.
+//	func (a *Admin) DisableBackup(ctx context.Context) error
+//
+//	// EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
+//	func (a *Admin) EndBackup(ctx context.Context) error
+//
+//	// FinishRotation makes the cluster stop trusting the old token.
+//	func (a *Admin) FinishRotation(ctx context.Context) (*cluster.Report, error)
+//
+//	// Flush makes the member write everything that it has in memory to its database. If no member runs with the
+//	// directory, runs is false.
+//	func (a *Admin) Flush(ctx context.Context) (runs bool, err error)
+//
+//	// Found makes a member that waits for others found the cluster without those that are missing.
+//	func (a *Admin) Found(ctx context.Context) (*cluster.Report, error)
+//
+//	// Keep lets a member serve that has yielded to another cluster of its site.
+//	func (a *Admin) Keep(ctx context.Context) error
+//
+//	// Leave removes the member from its cluster for good. It returns ErrOnlyMember if there is no other member.
+//	func (a *Admin) Leave(ctx context.Context) error
+//
+//	// Report returns the state of the cluster as the member sees it.
+//	func (a *Admin) Report(ctx context.Context) (*cluster.Report, error)
+//
+//	// RollBackBackup gives the cluster the backup settings that it had before an edit of flags. It does nothing if an
+//	// order has come since.
+//	func (a *Admin) RollBackBackup(ctx context.Context, before sharedbackup.Settings) error
+//
+//	// RotateToken starts to replace the cluster's token.
+//	func (a *Admin) RotateToken(ctx context.Context) (*cluster.Report, error)
+//
+//	// Settings returns the settings with which the member has started. An older member returns an error.
+//	func (a *Admin) Settings(ctx context.Context) (running RunningSettings, err error)
+//
+//	// ShareBackup makes all members use the backup settings of this one, with the keys of its bucket. With the names of
+//	// flags, it changes only those, and only if the cluster shares its settings already.
+//	func (a *Admin) ShareBackup(ctx context.Context, flags ...string) error
+//
+//	// TestWrite is Report after a write that changes no revision. An older member returns an error.
+//	func (a *Admin) TestWrite(ctx context.Context) (*cluster.Report, error)
+type Admin = admin.Admin
+
+// ConsoleAccess says how a member's console is opened.
+//
+//	type ConsoleAccess struct {
+//	    ClientURLs []string `json:"client_urls"`       // on which the member listens for HTTP
+//	    OwnURL     string   `json:"own_url,omitempty"` // on which only the console listens; empty without --ui-address
+//	    Code       string   `json:"code,omitempty"`    // for one login at OwnURL
+//	    // Fingerprint is the SHA-256 of the certificate at OwnURL, if the member has made that itself.
+//	    Fingerprint string `json:"fingerprint,omitempty"`
+//	    // NeedsCertificate means that the https ones among ClientURLs require a client certificate.
+//	    NeedsCertificate bool `json:"needs_certificate,omitempty"`
+//	}
+type ConsoleAccess = admin.ConsoleAccess
+
+// RunningSettings has settings with which a member has started.
+//
+//	type RunningSettings struct {
+//	    Flags          map[string]string `json:"flags"` // those of Config.Given
+//	    ClientURLs     []string          `json:"listen_client_urls"`
+//	    ClientHTTPURLs []string          `json:"listen_client_http_urls"`
+//	}
+type RunningSettings = admin.RunningSettings
 
 // CheckFinding is one damage in a data directory.
 //

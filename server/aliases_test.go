@@ -24,6 +24,7 @@ var aliases = map[string][]string{
 	"limpet/internal/member/settings": {
 		"Config", "Backup", "Doing", "Given", "Machine", "Service", "SideTLS", "Snapshots",
 	},
+	"limpet/server/internal/admin": {"Admin", "ConsoleAccess", "RunningSettings"},
 	"limpet/server/internal/offline": {
 		"CheckFinding", "Checked", "Checking", "Earlier", "Recovery", "Restored", "Restoring", "Salvaged", "Salvaging",
 		"Survey", "Survivor",

@@ -1,10 +1,8 @@
 package server
 
 import (
-	"context"
 	"crypto/sha256"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -124,43 +122,22 @@ func (c *consolePort) handler(later *laterParts) http.Handler {
 
 var errConsoleNotReady = errors.New("this member has not started yet; limpet status says what it waits for")
 
-// ConsoleAccess says how a member's console is opened.
-type ConsoleAccess struct {
-	ClientURLs []string `json:"client_urls"`       // on which the member listens for HTTP
-	OwnURL     string   `json:"own_url,omitempty"` // on which only the console listens; empty without --ui-address
-	Code       string   `json:"code,omitempty"`    // for one login at OwnURL
-	// Fingerprint is the SHA-256 of the certificate at OwnURL, if the member has made that itself.
-	Fingerprint string `json:"fingerprint,omitempty"`
-	// NeedsCertificate means that the https ones among ClientURLs require a client certificate.
-	NeedsCertificate bool `json:"needs_certificate,omitempty"`
-}
-
 // consoleAccess answers limpet console. Each answer has a new code.
-func (a *adminServer) consoleAccess(w http.ResponseWriter, _ *http.Request) {
-	access, err := a.newConsoleAccess()
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusConflict)
-		return
-	}
-	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(access) // an error means that the client has gone
-}
-
-func (a *adminServer) newConsoleAccess() (*ConsoleAccess, error) {
-	s, own := a.later.services.Load(), a.console
+func (s *Server) consoleAccess() (*ConsoleAccess, error) {
+	all, own := s.later.services.Load(), &s.ports.console
 	switch {
-	case !a.cfg.UI:
+	case !s.cfg.UI:
 		return nil, errors.New("the console is off: restart the member without --ui=false")
-	case s == nil:
+	case all == nil:
 		return nil, errConsoleNotReady
 	case own.err != nil:
 		return nil, fmt.Errorf("the console's own port is not open: %w", own.err)
 	}
-	access := &ConsoleAccess{ClientURLs: a.cfg.ListenClientHTTPURLs, OwnURL: own.url}
+	access := &ConsoleAccess{ClientURLs: s.cfg.ListenClientHTTPURLs, OwnURL: own.url}
 	if len(access.ClientURLs) == 0 {
-		access.ClientURLs = a.cfg.ListenClientURLs
+		access.ClientURLs = s.cfg.ListenClientURLs
 	}
-	access.NeedsCertificate = a.cfg.ClientTLS.ClientAuth || a.cfg.ClientTLS.TrustedCA != ""
+	access.NeedsCertificate = s.cfg.ClientTLS.ClientAuth || s.cfg.ClientTLS.TrustedCA != ""
 	if own.issuer != nil {
 		cert, err := own.issuer.Certificate(nil)
 		if err != nil {
@@ -170,17 +147,7 @@ func (a *adminServer) newConsoleAccess() (*ConsoleAccess, error) {
 		access.Fingerprint = fmt.Sprintf("% X", sha256.Sum256(cert.Leaf.Raw))
 	}
 	if own.url != "" {
-		access.Code = s.console.NewCode()
+		access.Code = all.console.NewCode()
 	}
 	return access, nil
-}
-
-// Console returns how the member's console is opened. Its code replaces that of the call before.
-func (a *Admin) Console(ctx context.Context) (*ConsoleAccess, error) {
-	access := new(ConsoleAccess)
-	err := a.call(ctx, http.MethodPost, consolePath, nil, access)
-	if err != nil && strings.HasPrefix(err.Error(), "404 ") {
-		err = errors.New("the running member is an older limpet: restart it with this version")
-	}
-	return access, err
 }

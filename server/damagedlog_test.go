@@ -17,6 +17,7 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/admin"
 )
 
 // TestDamagedLogWaitsForAnotherBoard checks that a board drops no entry while it is alone, and then heals.
@@ -156,7 +157,7 @@ func TestDamagedLogsNameTheBestBoard(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 			for _, cfg := range cfgs {
-				r, err := (&Admin{cfg.DataDir, cfg.Machine}).Report(t.Context())
+				r, err := admin.Of(cfg.DataDir, cfg.Machine).Report(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -34,18 +34,15 @@ type laterParts struct {
 	services atomic.Pointer[services] // stored when their background work runs
 }
 
-// caughtUp returns nil until the member has applied everything that was committed before it started.
-func (l *laterParts) caughtUp() *services {
-	if s := l.services.Load(); s != nil && wait.IsClosed(s.node.Ready()) {
-		return s
-	}
-	return nil
+// isCaughtUp reports whether the member has applied everything that was committed before it started.
+func (l *laterParts) isCaughtUp() bool {
+	s := l.services.Load()
+	return s != nil && wait.IsClosed(s.node.Ready())
 }
 
 // waitsForAuth is holdsClients for a member that has caught up. Until then, authentication may still arrive.
 func (l *laterParts) waitsForAuth() bool {
-	s := l.caughtUp()
-	return s != nil && s.auth.holdsClients()
+	return l.isCaughtUp() && l.services.Load().auth.holdsClients()
 }
 
 // revision returns that of the database, or 0 until it is open.

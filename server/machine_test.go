@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"limpet/internal/testbed/sim"
+	"limpet/server/internal/admin"
 	"limpet/server/servertest"
 )
 
@@ -89,4 +90,4 @@ func httpClient(t testing.TB, cfg *tls.Config) *http.Client {
 	}}
 }
 
-func adminOf(t testing.TB, dir string) *Admin { return &Admin{dir: dir, machine: machineOf(t)} }
+func adminOf(t testing.TB, dir string) *Admin { return admin.Of(dir, machineOf(t)) }

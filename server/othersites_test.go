@@ -52,7 +52,7 @@ func testEveryListenerRefusesOtherSites(t *testing.T) {
 		for _, request := range []string{
 			"POST /v3/kv/deleterange", "POST /v3beta/kv/deleterange", "OPTIONS /v3/kv/put", "GET /v3/watch", "PUT /v2/keys/k",
 			"GET /v2/keys/", "GET /limpet/v1/history?key=k", "GET /limpet/v1/cluster", "GET /limpet/v1/wear", "GET /version",
-			"GET /health", "GET /metrics", "GET /debug/pprof/", "GET /ui/keys", "POST " + flushPath,
+			"GET /health", "GET /metrics", "GET /debug/pprof/", "GET /ui/keys", "POST /flush",
 		} {
 			for header, want := range map[string]int{
 				"Origin: http://other.example": 403, "Sec-Fetch-Site: cross-site": 403, "Host: rebound.example": 421,

@@ -2,34 +2,31 @@ package server
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
-	"net/http"
 	"slices"
 
 	"limpet/internal/damage"
 	"limpet/internal/member/settings"
 	"limpet/internal/site"
 	"limpet/server/datadir"
+	"limpet/server/internal/admin"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/repair"
 )
 
 // ErrRejoin means that a member stops because Rejoin was called. Rejoins sets its data aside.
-var ErrRejoin = errors.New("an operator has asked this member to set its data aside and join as a new member")
+var ErrRejoin = admin.ErrRejoin
 
 // LookAtSite returns the clusters that have the token and the cluster name of a member, which need not exist yet. It
 // also asks at the addresses of the members that database names, unless that is empty. runs is true if the member
 // itself has looked.
 func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Sight, runs bool, err error) {
 	var source site.Origin
-	admin := &Admin{cfg.DataDir, cfg.Machine}
 	if database != "" {
 		source, err = offline.ReadOrigin(database)
-	} else if admin.call(ctx, http.MethodGet, sitePath, nil, &sight) == nil {
-		return sight, true, nil
+	} else if seen, err := admin.LookAtSite(ctx, admin.Of(cfg.DataDir, cfg.Machine)); err == nil {
+		return seen, true, nil
 	}
 	isSpare := cfg.Service.Name != "" && !slices.Contains(source.Peers.Names(), settings.Inspect(cfg).MemberName())
 	if isSpare { // an installed member with a token of its own may rehearse the restore of another site
@@ -49,11 +46,7 @@ func Rejoin(ctx context.Context, cfg Config, runs bool, target site.Cluster) err
 		_, err := prepareRejoin(cfg.DataDir, target)
 		return err
 	}
-	request, err := json.Marshal(target)
-	if err != nil {
-		return err
-	}
-	return (&Admin{cfg.DataDir, cfg.Machine}).call(ctx, http.MethodPost, rejoinPath, request, new(struct{}))
+	return admin.Rejoin(ctx, admin.Of(cfg.DataDir, cfg.Machine), target)
 }
 
 func prepareRejoin(dataDir string, target site.Cluster) (folder string, err error) {
@@ -73,41 +66,15 @@ func setAside(
 	return folder, errors.Join(err, d.Close())
 }
 
-// rejoinError is ErrRejoin with the cluster to join.
-type rejoinError struct{ target site.Cluster }
-
-// Error implements error.
-func (e *rejoinError) Error() string { return fmt.Sprintf("%v (cluster %s)", ErrRejoin, e.target.ID) }
-
-// Unwrap returns ErrRejoin.
-func (e *rejoinError) Unwrap() error { return ErrRejoin }
-
-// prepare gives the data directory a new identity, and reports whether that has worked.
-func (e *rejoinError) prepare(dataDir string, log *slog.Logger) bool {
-	folder, err := prepareRejoin(dataDir, e.target)
+// prepareAskedRejoin gives the data directory a new identity, and reports whether that has worked.
+func prepareAskedRejoin(e *admin.RejoinError, dataDir string, log *slog.Logger) bool {
+	folder, err := prepareRejoin(dataDir, e.Target)
 	if err != nil {
 		log.Error("the old data cannot be set aside", "error", err)
 		return false
 	}
-	log.Warn("this member joins as a new one; its old data is kept", "cluster", e.target.ID, "folder", folder)
+	log.Warn("this member joins as a new one; its old data is kept", "cluster", e.Target.ID, "folder", folder)
 	return true
-}
-
-func (a *adminServer) look(w http.ResponseWriter, r *http.Request) {
-	_ = json.NewEncoder(w).Encode(a.local.Site().Look(r.Context())) // an error means that the client has gone
-}
-
-func (a *adminServer) rejoin(w http.ResponseWriter, r *http.Request) {
-	asked := new(rejoinError)
-	if err := json.NewDecoder(r.Body).Decode(&asked.target); err != nil || asked.target.ID == 0 {
-		http.Error(w, "the request names no cluster", http.StatusBadRequest)
-		return
-	}
-	w.Header().Set("Content-Length", "2") // the answer must be complete before the member closes this socket
-	_, _ = w.Write([]byte("{}"))
-	if http.NewResponseController(w).Flush() == nil {
-		a.life.fail(asked)
-	}
 }
 
 // prepareJoinAsEmpty gives the data directory a new identity, and reports whether that has worked.

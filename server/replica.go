@@ -157,7 +157,7 @@ func (a *appliedState) onEffects(e txn.Effects) {
 // withoutOldTokens removes login tokens that were issued before this start. They are in the log, but not how much
 // of their lifetime is left.
 func (a *appliedState) withoutOldTokens(changes []auth.TokenChange) []auth.TokenChange {
-	if len(changes) == 0 || a.later.caughtUp() != nil {
+	if len(changes) == 0 || a.later.isCaughtUp() {
 		return changes
 	}
 	return slices.DeleteFunc(changes, func(c auth.TokenChange) bool { return c.Token != "" })

@@ -210,9 +210,7 @@ func (s *Server) openPeers(context.Context) (err error) {
 	if s.peering, err = openPeering(s.environment, s.dir, s.disks, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
-	p := s.peering
-	admin := &adminServer{s.environment, p.local, &p.backup, p.health, &s.later, &s.ports.console}
-	admin.serve(s.dir.Path())
+	s.serveAdmin()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
 	// Owner: lifecycle; ends when Stop cancels ctx.

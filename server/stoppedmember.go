@@ -10,6 +10,7 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/raftfsm"
 	"limpet/server/datadir"
+	"limpet/server/internal/admin"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/repair"
 	"limpet/sqlstore"
@@ -56,8 +57,8 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 	if slices.ContainsFunc(restartErrors, func(known error) bool { return errors.Is(err, known) }) {
 		return true
 	}
-	if asked, ok := errors.AsType[*rejoinError](err); ok {
-		return asked.prepare(cfg.DataDir, log)
+	if asked, ok := errors.AsType[*admin.RejoinError](err); ok {
+		return prepareAskedRejoin(asked, cfg.DataDir, log)
 	}
 	if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
 		return prepareJoinAsEmpty(asEmpty, cfg.DataDir, log)

@@ -1,20 +1,11 @@
 package server
 
 import (
-	"encoding/json"
 	"net/http"
 
 	"limpet/api/ops"
-	"limpet/cluster"
+	"limpet/server/internal/admin"
 )
-
-// serveTestWrite answers with the report after a test write.
-func serveTestWrite(local *cluster.Local) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(local.TestWrite(r.Context())) // an error means that the client has gone
-	}
-}
 
 // withTestWrite returns a handler that serves a POST of ops.ReportPath, and calls other for the rest. Unlike a GET,
 // that needs rights even on this machine, since it wears the disks.
@@ -26,7 +17,7 @@ func (s *services) withTestWrite(other http.Handler) http.Handler {
 		case s.node.Rules().Enabled() && !s.api.RootHTTP(r):
 			http.Error(w, "limpet: a test write needs a user with the root role", http.StatusForbidden)
 		default:
-			serveTestWrite(s.local)(w, r)
+			admin.ServeReport(s.local.TestWrite)(w, r)
 		}
 	})
 }

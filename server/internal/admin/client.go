@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 
 	"limpet/cluster"
 	"limpet/internal/bugreport"
+	"limpet/internal/member/settings"
 	"limpet/internal/member/sharedbackup"
 	"limpet/server/datadir"
 )
@@ -24,11 +25,11 @@ import (
 // Admin sends requests to the member that runs with a data directory on this machine.
 type Admin struct {
 	dir     string
-	machine Machine // nil except in tests
+	machine settings.Machine // nil except in tests
 }
 
-// AdminOf returns an Admin for the member that runs with dir.
-func AdminOf(dir string) *Admin { return &Admin{dir: dir} }
+// Of returns an Admin for the member that runs with dir. machine is nil except in tests.
+func Of(dir string, machine settings.Machine) *Admin { return &Admin{dir, machine} }
 
 // RotateToken starts to replace the cluster's token.
 func (a *Admin) RotateToken(ctx context.Context) (*cluster.Report, error) {
@@ -147,12 +148,12 @@ func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report,
 	return r, nil
 }
 
-// maxAdminAnswer is enough for the bug report of a large cluster.
-const maxAdminAnswer = 16 << 20
+// maxAnswer is enough for the bug report of a large cluster.
+const maxAnswer = 16 << 20
 
 // call sends a request, and decodes the JSON of the answer into out.
 func (a *Admin) call(ctx context.Context, method, path string, content []byte, out any) error {
-	ctx, cancel := context.WithTimeout(ctx, adminTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DialContext: a.dial, DisableKeepAlives: true}}
 	req, err := http.NewRequestWithContext(ctx, method, "http://member"+path, bytes.NewReader(content))
@@ -165,7 +166,7 @@ func (a *Admin) call(ctx context.Context, method, path string, content []byte, o
 			"and run this as root or as limpet's user", a.dir, errors.Unwrap(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAdminAnswer))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return err
 	}
@@ -182,7 +183,7 @@ func (a *Admin) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if a.machine != nil {
 		return a.machine.DialContext(ctx, "unix", filepath.Join(a.dir, datadir.AdminSocket))
 	}
-	address, done, err := adminSocketPath(a.dir)
+	address, done, err := socketPath(a.dir)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,40 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+)
+
+// ConsoleAccess says how a member's console is opened.
+type ConsoleAccess struct {
+	ClientURLs []string `json:"client_urls"`       // on which the member listens for HTTP
+	OwnURL     string   `json:"own_url,omitempty"` // on which only the console listens; empty without --ui-address
+	Code       string   `json:"code,omitempty"`    // for one login at OwnURL
+	// Fingerprint is the SHA-256 of the certificate at OwnURL, if the member has made that itself.
+	Fingerprint string `json:"fingerprint,omitempty"`
+	// NeedsCertificate means that the https ones among ClientURLs require a client certificate.
+	NeedsCertificate bool `json:"needs_certificate,omitempty"`
+}
+
+func (a *Server) consoleAccess(w http.ResponseWriter, _ *http.Request) {
+	access, err := a.Console()
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusConflict)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(access) // an error means that the client has gone
+}
+
+// Console returns how the member's console is opened. Its code replaces that of the call before.
+func (a *Admin) Console(ctx context.Context) (*ConsoleAccess, error) {
+	access := new(ConsoleAccess)
+	err := a.call(ctx, http.MethodPost, consolePath, nil, access)
+	if err != nil && strings.HasPrefix(err.Error(), "404 ") {
+		err = errors.New("the running member is an older limpet: restart it with this version")
+	}
+	return access, err
+}
