@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"slices"
 
+	"limpet/cluster"
 	"limpet/internal/damage"
 	"limpet/internal/member/settings"
 	"limpet/internal/site"
+	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/admin"
 	"limpet/server/internal/offline"
@@ -43,14 +45,52 @@ func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Si
 // call. A member that runs does both by itself, after Rejoin has returned. A stopped one does them at its next start.
 func Rejoin(ctx context.Context, cfg Config, runs bool, target site.Cluster) error {
 	if !runs {
-		_, err := prepareRejoin(cfg.DataDir, target)
+		renew := func(d *datadir.Dir) (string, error) { return d.Rejoin(target) }
+		_, err := setAside(datadir.OpenExisting, cfg.DataDir, renew)
 		return err
 	}
 	return admin.Rejoin(ctx, admin.Of(cfg.DataDir, cfg.Machine), target)
 }
 
-func prepareRejoin(dataDir string, target site.Cluster) (folder string, err error) {
-	return setAside(datadir.OpenExisting, dataDir, func(d *datadir.Dir) (string, error) { return d.Rejoin(target) })
+// restartErrors are the errors after which a member starts again with its data directory as it is.
+var restartErrors = []error{
+	ErrRebuilt, repair.ErrStartAgain, errDataWritten, raftfsm.ErrRepairAtStart, ErrAdoptAtStart, cluster.ErrSuperseded,
+}
+
+// Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
+// member, Rejoins prepares the data directory for that, and keeps the old data there.
+func Rejoins(err error, cfg Config, log *slog.Logger) bool {
+	if slices.ContainsFunc(restartErrors, func(known error) bool { return errors.Is(err, known) }) {
+		return true
+	}
+
+	open, renew := datadir.Open, (*datadir.Dir).SetOldDataAside
+	failure := "the old data cannot be set aside"
+	success := "the cluster was recovered without this member: it joins again as a new one"
+	var attrs []any
+	hasNewCluster := errors.Is(err, cluster.ErrRecovered) || errors.Is(err, cluster.ErrJoinOther)
+	if asked, ok := errors.AsType[*admin.RejoinError](err); ok {
+		open, renew = datadir.OpenExisting, func(d *datadir.Dir) (string, error) { return d.Rejoin(asked.Target) }
+		success, attrs = "this member joins as a new one", []any{"cluster", asked.Target.ID}
+	} else if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
+		open, renew = datadir.OpenDamaged, func(d *datadir.Dir) (string, error) {
+			return d.ReplaceMember(asEmpty.Cluster, damage.OpenHistory(cfg.DataDir, log))
+		}
+		failure, success = "the damaged data cannot be set aside", "this member joins its cluster again without data"
+	} else if !hasNewCluster || !settings.Inspect(cfg).UsesGossip() {
+		return false
+	}
+
+	folder, failed := setAside(open, cfg.DataDir, renew)
+	switch {
+	case failed != nil:
+		log.Error(failure, "error", failed)
+	case errors.Is(err, cluster.ErrJoinOther):
+		log.Info("restarting as a new member of the other cluster")
+	default:
+		log.Warn(success+"; its old data is kept", append(attrs, "folder", folder)...)
+	}
+	return failed == nil
 }
 
 // setAside opens a data directory, lets renew give it a new identity, and closes it. It returns the folder for the old
@@ -64,28 +104,4 @@ func setAside(
 	}
 	folder, err := renew(d)
 	return folder, errors.Join(err, d.Close())
-}
-
-// prepareAskedRejoin gives the data directory a new identity, and reports whether that has worked.
-func prepareAskedRejoin(e *admin.RejoinError, dataDir string, log *slog.Logger) bool {
-	folder, err := prepareRejoin(dataDir, e.Target)
-	if err != nil {
-		log.Error("the old data cannot be set aside", "error", err)
-		return false
-	}
-	log.Warn("this member joins as a new one; its old data is kept", "cluster", e.Target.ID, "folder", folder)
-	return true
-}
-
-// prepareJoinAsEmpty gives the data directory a new identity, and reports whether that has worked.
-func prepareJoinAsEmpty(e *repair.JoinAsEmptyError, dataDir string, log *slog.Logger) bool {
-	folder, err := setAside(datadir.OpenDamaged, dataDir, func(d *datadir.Dir) (string, error) {
-		return d.ReplaceMember(e.Cluster, damage.OpenHistory(dataDir, log))
-	})
-	if err != nil {
-		log.Error("the damaged data cannot be set aside", "error", err)
-		return false
-	}
-	log.Warn("this member joins its cluster again without data; its old data is kept", "folder", folder)
-	return true
 }

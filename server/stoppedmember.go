@@ -2,15 +2,10 @@ package server
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"slices"
 
-	"limpet/cluster"
 	"limpet/internal/member/settings"
-	"limpet/raftfsm"
 	"limpet/server/datadir"
-	"limpet/server/internal/admin"
 	"limpet/server/internal/offline"
 	"limpet/server/internal/repair"
 	"limpet/sqlstore"
@@ -45,40 +40,6 @@ func ReadTokenFile(path string) (string, error) {
 // StoredAuthority returns the secret from which the member of a data directory makes certificates: the token in use, or that of
 // --auto-tls if there is no token.
 func StoredAuthority(dir string) (trust.Token, error) { return datadir.StoredAuthority(dir) }
-
-// restartErrors are the errors after which a member starts again with its data directory as it is.
-var restartErrors = []error{
-	ErrRebuilt, repair.ErrStartAgain, errDataWritten, raftfsm.ErrRepairAtStart, ErrAdoptAtStart, cluster.ErrSuperseded,
-}
-
-// Rejoins reports whether a member that has stopped with err can start again at once. If it must join as a new
-// member, Rejoins prepares the data directory for that, and keeps the old data there.
-func Rejoins(err error, cfg Config, log *slog.Logger) bool {
-	if slices.ContainsFunc(restartErrors, func(known error) bool { return errors.Is(err, known) }) {
-		return true
-	}
-	if asked, ok := errors.AsType[*admin.RejoinError](err); ok {
-		return prepareAskedRejoin(asked, cfg.DataDir, log)
-	}
-	if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
-		return prepareJoinAsEmpty(asEmpty, cfg.DataDir, log)
-	}
-	if !errors.Is(err, cluster.ErrRecovered) && !errors.Is(err, cluster.ErrJoinOther) ||
-		!settings.Inspect(cfg).UsesGossip() {
-		return false
-	}
-	folder, failed := setAside(datadir.Open, cfg.DataDir, (*datadir.Dir).SetOldDataAside)
-	if failed != nil {
-		log.Error("the old data cannot be set aside", "error", failed)
-		return false
-	}
-	if errors.Is(err, cluster.ErrJoinOther) {
-		log.Info("restarting as a new member of the other cluster")
-		return true
-	}
-	log.Warn("the cluster was recovered without this member: it joins again as a new one; its old data is kept", "folder", folder)
-	return true
-}
 
 // Check reads all files in the data directory of a member or a witness, which may run, and the snapshots in the
 // member's folder. It reads them from the disk and not from the page cache, and writes nothing. While it runs, a
