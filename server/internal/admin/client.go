@@ -33,12 +33,12 @@ func Of(dir string, machine settings.Machine) *Admin { return &Admin{dir, machin
 
 // RotateToken starts to replace the cluster's token.
 func (a *Admin) RotateToken(ctx context.Context) (*cluster.Report, error) {
-	return a.send(ctx, http.MethodPost, rotatePath)
+	return call[*cluster.Report](ctx, a, http.MethodPost, rotatePath, nil)
 }
 
 // FinishRotation makes the cluster stop trusting the old token.
 func (a *Admin) FinishRotation(ctx context.Context) (*cluster.Report, error) {
-	return a.send(ctx, http.MethodPost, finishPath)
+	return call[*cluster.Report](ctx, a, http.MethodPost, finishPath, nil)
 }
 
 // Leave removes the member from its cluster for good. It returns ErrOnlyMember if there is no other member.
@@ -55,7 +55,7 @@ func (a *Admin) Leave(ctx context.Context) error {
 
 // Found makes a member that waits for others found the cluster without those that are missing.
 func (a *Admin) Found(ctx context.Context) (*cluster.Report, error) {
-	return a.send(ctx, http.MethodPost, formPath)
+	return call[*cluster.Report](ctx, a, http.MethodPost, formPath, nil)
 }
 
 // Keep lets a member serve that has yielded to another cluster of its site.
@@ -65,24 +65,22 @@ func (a *Admin) Keep(ctx context.Context) error {
 
 // Report returns the state of the cluster as the member sees it.
 func (a *Admin) Report(ctx context.Context) (*cluster.Report, error) {
-	return a.send(ctx, http.MethodGet, reportPath)
+	return call[*cluster.Report](ctx, a, http.MethodGet, reportPath, nil)
 }
 
 // TestWrite is Report after a write that changes no revision. An older member returns an error.
 func (a *Admin) TestWrite(ctx context.Context) (*cluster.Report, error) {
-	return a.send(ctx, http.MethodPost, reportPath)
+	return call[*cluster.Report](ctx, a, http.MethodPost, reportPath, nil)
 }
 
 // Settings returns the settings with which the member has started. An older member returns an error.
 func (a *Admin) Settings(ctx context.Context) (running RunningSettings, err error) {
-	err = a.call(ctx, http.MethodGet, settingsPath, nil, &running)
-	return running, err
+	return call[RunningSettings](ctx, a, http.MethodGet, settingsPath, nil)
 }
 
 // BugReport returns what each member adds to a bug report. An older member returns an error.
 func (a *Admin) BugReport(ctx context.Context) (parts []bugreport.Part, err error) {
-	err = a.call(ctx, http.MethodGet, bugReportPath, nil, &parts)
-	return parts, err
+	return call[[]bugreport.Part](ctx, a, http.MethodGet, bugReportPath, nil)
 }
 
 // Flush makes the member write everything that it has in memory to its database. If no member runs with the
@@ -137,46 +135,40 @@ func (a *Admin) AcceptData(ctx context.Context) error {
 
 // post requests a change, and ignores the report in the answer.
 func (a *Admin) post(ctx context.Context, path string, content []byte) error {
-	return a.call(ctx, http.MethodPost, path, content, new(cluster.Report))
-}
-
-func (a *Admin) send(ctx context.Context, method, path string) (*cluster.Report, error) {
-	r := new(cluster.Report)
-	if err := a.call(ctx, method, path, nil, r); err != nil {
-		return nil, err
-	}
-	return r, nil
+	_, err := call[cluster.Report](ctx, a, http.MethodPost, path, content)
+	return err
 }
 
 // maxAnswer is enough for the bug report of a large cluster.
 const maxAnswer = 16 << 20
 
-// call sends a request, and decodes the JSON of the answer into out.
-func (a *Admin) call(ctx context.Context, method, path string, content []byte, out any) error {
+// call sends a request, and returns the decoded JSON of the answer.
+func call[T any](ctx context.Context, a *Admin, method, path string, content []byte) (answer T, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DialContext: a.dial, DisableKeepAlives: true}}
 	req, err := http.NewRequestWithContext(ctx, method, "http://member"+path, bytes.NewReader(content))
 	if err != nil {
-		return err
+		return answer, err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("no running member answers in %s (%w): pass a member's data directory with --data-dir, "+
-			"and run this as root or as limpet's user", a.dir, errors.Unwrap(err))
+		return answer, fmt.Errorf("no running member answers in %s (%w): pass a member's data directory with "+
+			"--data-dir, and run this as root or as limpet's user", a.dir, errors.Unwrap(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
-		return err
+		return answer, err
 	}
 	if resp.StatusCode == http.StatusPreconditionFailed {
-		return ErrOnlyMember
+		return answer, ErrOnlyMember
 	}
 	if resp.StatusCode != http.StatusOK {
-		return errors.New(string(bytes.TrimSpace(body)))
+		return answer, errors.New(string(bytes.TrimSpace(body)))
 	}
-	return json.Unmarshal(body, out)
+	err = json.Unmarshal(body, &answer)
+	return answer, err
 }
 
 func (a *Admin) dial(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -31,10 +31,9 @@ func (a *Server) consoleAccess(w http.ResponseWriter, _ *http.Request) {
 
 // Console returns how the member's console is opened. Its code replaces that of the call before.
 func (a *Admin) Console(ctx context.Context) (*ConsoleAccess, error) {
-	access := new(ConsoleAccess)
-	err := a.call(ctx, http.MethodPost, consolePath, nil, access)
+	access, err := call[ConsoleAccess](ctx, a, http.MethodPost, consolePath, nil)
 	if err != nil && strings.HasPrefix(err.Error(), "404 ") {
 		err = errors.New("the running member is an older limpet: restart it with this version")
 	}
-	return access, err
+	return &access, err
 }

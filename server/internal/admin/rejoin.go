@@ -23,9 +23,8 @@ func (e *RejoinError) Error() string { return fmt.Sprintf("%v (cluster %s)", Err
 func (e *RejoinError) Unwrap() error { return ErrRejoin }
 
 // LookAtSite returns the clusters that the member finds at its site.
-func LookAtSite(ctx context.Context, a *Admin) (sight site.Sight, err error) {
-	err = a.call(ctx, http.MethodGet, sitePath, nil, &sight)
-	return sight, err
+func LookAtSite(ctx context.Context, a *Admin) (site.Sight, error) {
+	return call[site.Sight](ctx, a, http.MethodGet, sitePath, nil)
 }
 
 // Rejoin makes the member stop with a RejoinError.
@@ -34,7 +33,7 @@ func Rejoin(ctx context.Context, a *Admin, target site.Cluster) error {
 	if err != nil {
 		return err
 	}
-	return a.call(ctx, http.MethodPost, rejoinPath, request, new(struct{}))
+	return a.post(ctx, rejoinPath, request)
 }
 
 func (a *Server) look(w http.ResponseWriter, r *http.Request) {
