@@ -14,10 +14,8 @@ import (
 	"limpet/server/internal/peercall"
 )
 
-type backupChange = func(*backups.Runner, context.Context) error
-
-// backupAction is action for a change of the backup.
-func (a *Server) backupAction(limit time.Duration, do backupChange) http.HandlerFunc {
+// backupAction is action for a change of the backup, which may take so long.
+func (a *Server) backupAction(limit time.Duration, do func(context.Context) error) http.HandlerFunc {
 	return a.action(func(ctx context.Context) error {
 		if !a.IsCaughtUp() {
 			return peercall.ErrInNoCluster
@@ -25,13 +23,13 @@ func (a *Server) backupAction(limit time.Duration, do backupChange) http.Handler
 
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		return do(a.Backup, ctx)
+		return do(ctx)
 	})
 }
 
 // storeFiles takes the files of --backup-include, which the member itself may not read.
 func (a *Server) storeFiles(w http.ResponseWriter, r *http.Request) {
-	a.backupAction(filesTimeout, func(b *backups.Runner, ctx context.Context) error {
+	a.backupAction(filesTimeout, func(ctx context.Context) error {
 		sealed, err := io.ReadAll(http.MaxBytesReader(w, r.Body, archive.MaxBundleBytes))
 		if err != nil {
 			return err
@@ -40,7 +38,7 @@ func (a *Server) storeFiles(w http.ResponseWriter, r *http.Request) {
 		if err != nil {
 			return err
 		}
-		return b.StoreFiles(ctx, sealed, version)
+		return a.Backup.StoreFiles(ctx, sealed, version)
 	})(w, r)
 }
 
@@ -56,11 +54,11 @@ func (a *Server) shareBackup(w http.ResponseWriter, r *http.Request) {
 
 // rollBackBackup implements Admin.RollBackBackup.
 func (a *Server) rollBackBackup(w http.ResponseWriter, r *http.Request) {
-	a.backupAction(changeTimeout, func(b *backups.Runner, ctx context.Context) error {
+	a.backupAction(changeTimeout, func(ctx context.Context) error {
 		var before sharedbackup.Settings
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAnswer)).Decode(&before); err != nil {
 			return err
 		}
-		return b.RollBack(ctx, before)
+		return a.Backup.RollBack(ctx, before)
 	})(w, r)
 }

@@ -93,10 +93,10 @@ func (a *Server) Handler() http.Handler {
 	mux.HandleFunc("POST "+flushPath, a.action(a.Flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)
 	mux.HandleFunc("POST "+sharePath, a.shareBackup)
-	mux.HandleFunc("POST "+endPath, a.backupAction(changeTimeout, (*backups.Runner).End))
+	mux.HandleFunc("POST "+endPath, a.backupAction(changeTimeout, a.Backup.End))
 	mux.HandleFunc("POST "+undoPath, a.rollBackBackup)
-	mux.HandleFunc("POST "+offPath, a.backupAction(changeTimeout, (*backups.Runner).Disable))
-	mux.HandleFunc("POST "+acceptPath, a.backupAction(changeTimeout, (*backups.Runner).AcceptData))
+	mux.HandleFunc("POST "+offPath, a.backupAction(changeTimeout, a.Backup.Disable))
+	mux.HandleFunc("POST "+acceptPath, a.backupAction(changeTimeout, a.Backup.AcceptData))
 	mux.HandleFunc("POST "+consolePath, a.consoleAccess)
 	return crosssite.Guard{}.Wrap(mux) // ssh can forward a port to a socket file
 }
