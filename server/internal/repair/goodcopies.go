@@ -38,14 +38,11 @@ type copiedItem struct {
 // GoodCopies implements sqlstore.Sources. The other boards come first, then the own log, backup and snapshots.
 func (r *Repairer) GoodCopies(ctx context.Context) iter.Seq[sqlstore.Source] {
 	return func(yield func(sqlstore.Source) bool) {
-		for source := range r.OtherBoards(ctx) {
-			if !yield(source) {
-				return
-			}
-		}
-		for source := range r.OwnSources(ctx) {
-			if !yield(source) {
-				return
+		for _, sources := range []sqlstore.Sources{r.OtherBoards, r.OwnSources} {
+			for source := range sources(ctx) {
+				if !yield(source) {
+					return
+				}
 			}
 		}
 		if r.Node() != nil && !r.Local.KnowsOtherBoards() {

@@ -34,7 +34,7 @@ func (r *Repairer) Scrub(ctx context.Context, tokens *datadir.TokenStore, cluste
 			Check: func(context.Context) error { return r.Dir.MendFromMemory(r.Damage, tokens, r.Settings.Authority) },
 		}
 		log := damage.Part{Files: damage.FilesIn(r.Dir.RaftLog()), Check: r.Node().CheckLog}
-		return append([]damage.Part{small, log, database}, r.snapshotParts(ctx, clusterID())...)
+		return append([]damage.Part{small, log, database}, snapshotParts(ctx, &r.Config, clusterID())...)
 	}
 	done := make(chan struct{})
 	// Owner: this call; ends with ctx, or later with a call of a mount that hangs. It then checks nothing more.
@@ -47,19 +47,19 @@ func (r *Repairer) Scrub(ctx context.Context, tokens *datadir.TokenStore, cluste
 }
 
 // snapshotParts returns a part for each snapshot of this member in its folder, which other members may share.
-func (r *Repairer) snapshotParts(ctx context.Context, clusterID uint64) (parts []damage.Part) {
+func snapshotParts(ctx context.Context, c *Config, clusterID uint64) (parts []damage.Part) {
 	ctx, cancel := context.WithTimeout(ctx, scrubListTimeout)
 	defer cancel()
-	folder := settings.SnapshotDir(&r.Settings.Config)
+	folder := settings.SnapshotDir(&c.Settings.Config)
 	all, err := folder.List(ctx)
 	if err != nil {
 		return []damage.Part{{Check: func(context.Context) error { return err }}}
 	}
-	own := backup.Series("", r.Local.Hello().Name, clusterID)
+	own := backup.Series("", c.Local.Hello().Name, clusterID)
 	all = slices.DeleteFunc(all, func(s backup.Snapshot) bool { return !strings.HasSuffix(s.Series, own) })
 	for _, s := range all {
 		parts = append(parts, damage.Part{Files: []string{s.Location}, Check: func(ctx context.Context) error {
-			return checkSnapshot(ctx, folder, s, r.Damage)
+			return checkSnapshot(ctx, folder, s, c.Damage)
 		}})
 	}
 	return parts
