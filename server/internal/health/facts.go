@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"os"
 	"slices"
@@ -55,27 +54,17 @@ func (m *Monitor) Facts() *cluster.Health {
 	return &out
 }
 
-// recentBoard returns the result of readBoard. If a disk hangs, it returns the one before.
+// recentBoard returns the result of readBoard. If a disk hangs, it returns the one before, and only the first calls
+// wait. Stop does not wait for readBoard, since a mount may hang.
 func (m *Monitor) recentBoard() cluster.Health {
-	m.mu.Lock()
-	if m.reading == nil {
-		ctx, done := context.WithTimeout(context.Background(), boardTimeout)
-		m.reading = ctx.Done()
-		// Owner: none; ends when the file systems answer. Stop does not wait, since a mount may hang.
-		go func() {
-			defer done()
-			board := m.readBoard()
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			m.board, m.reading = *board, nil
-		}()
+	if began := m.readingSince.Load(); began == nil || time.Since(*began) < boardTimeout {
+		m.reader.Run(func() {
+			m.readingSince.Store(new(time.Now()))
+			m.board.Store(m.readBoard())
+			m.readingSince.Store(nil)
+		})
 	}
-	reading := m.reading
-	m.mu.Unlock()
-	<-reading
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.board
+	return *cmp.Or(m.board.Load(), new(cluster.Health))
 }
 
 // readBoard returns the facts for which it must ask the kernel.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -77,9 +76,9 @@ type Monitor struct {
 
 	certificatesEnd, k3sServers, k3sRunning prometheus.Gauge
 
-	mu      sync.Mutex      // guards reading and board
-	reading <-chan struct{} // is closed when the running readBoard has ended, or is late; nil if none runs
-	board   cluster.Health  // the last result
+	reader       wait.Detached                  // runs readBoard
+	readingSince atomic.Pointer[time.Time]      // nil unless readBoard runs
+	board        atomic.Pointer[cluster.Health] // the last result; nil before the first
 
 	// The fields below are only for the goroutine of Run.
 	verdict  *events.Damper
@@ -94,6 +93,7 @@ type loggedFinding struct {
 // New returns a Monitor, and registers its metrics.
 func New(cfg Config) *Monitor {
 	m := &Monitor{Config: cfg, shared: settings.Compared(cfg.Settings.Config), findings: map[string]*loggedFinding{}}
+	m.reader.Patience = boardTimeout
 	var webhook *notify.Webhook
 	webhook, m.urlErr = openWebhook(m.Settings)
 	m.notifier = notify.New(notify.Config{Webhook: webhook, Events: m.Events, Logger: m.Log.Logger})
