@@ -31,7 +31,7 @@ func (s *Server) awaitOthersAfterImport(ctx context.Context) error {
 		defer s.log.End(finding.ImportWaits)
 		setStage(s.cfg.Doing, text, nil)
 	}
-	if err := s.life.awaitStage(ctx, hasMajority); err != nil {
+	if err := awaitStage(ctx, hasMajority); err != nil {
 		return err
 	}
 	return s.dir.Update(func(id *datadir.Identity) { id.Imported = false })

@@ -114,8 +114,9 @@ func (l *lifecycle) fail(err error) {
 	wait.TrySend(l.failed, err)
 }
 
-// runUntilFailure runs a stage of the start. The stage ends if fail is called meanwhile.
-func runUntilFailure[T any](ctx context.Context, l *lifecycle, stage func(context.Context) (T, error)) (T, error) {
+// runStage runs a stage of the start. If fail is called meanwhile, the stage's context ends, and the error has that
+// failure. The context also ends with the stage.
+func (l *lifecycle) runStage(ctx context.Context, stage func(context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// Owner: this call; ends with it.
@@ -127,27 +128,21 @@ func runUntilFailure[T any](ctx context.Context, l *lifecycle, stage func(contex
 		case <-ctx.Done():
 		}
 	})
-	v, err := stage(ctx)
-	if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(cause, context.Canceled) {
-		err = cause
-	}
-	return v, err
-}
 
-// runStage is runUntilFailure for a stage without a result.
-func (l *lifecycle) runStage(ctx context.Context, stage func(context.Context) error) error {
-	_, err := runUntilFailure(ctx, l, func(ctx context.Context) (struct{}, error) { return struct{}{}, stage(ctx) })
+	err := stage(ctx)
+	hasFailed := ctx.Err() != nil && !errors.Is(context.Cause(ctx), context.Canceled)
+	if err != nil && hasFailed && !errors.Is(err, context.Cause(ctx)) {
+		return context.Cause(ctx)
+	}
 	return err
 }
 
-// awaitStage is runStage for a stage that only waits until isDone returns true.
-func (l *lifecycle) awaitStage(ctx context.Context, isDone func() bool) error {
-	return l.runStage(ctx, func(ctx context.Context) error {
-		for !isDone() {
-			if !wait.Sleep(ctx.Done(), 50*time.Millisecond) {
-				return fmt.Errorf("stopped before the member was ready: %w", ctx.Err())
-			}
+// awaitStage is for a stage that only waits until isDone returns true.
+func awaitStage(ctx context.Context, isDone func() bool) error {
+	for !isDone() {
+		if !wait.Sleep(ctx.Done(), 50*time.Millisecond) {
+			return fmt.Errorf("stopped before the member was ready: %w", ctx.Err())
 		}
-		return nil
-	})
+	}
+	return nil
 }

@@ -3,15 +3,16 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 )
 
 func TestFailureDuringASuccessfulStageIsKept(t *testing.T) {
 	life, failure := newLifecycle(), errors.New("the disk fails")
-	_, err := runUntilFailure(t.Context(), life, func(ctx context.Context) (struct{}, error) {
+	err := life.runStage(t.Context(), func(ctx context.Context) error {
 		life.fail(failure)
 		<-ctx.Done()
-		return struct{}{}, nil
+		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -23,5 +24,23 @@ func TestFailureDuringASuccessfulStageIsKept(t *testing.T) {
 		}
 	default:
 		t.Error("the failure was dropped: the member would go on")
+	}
+}
+
+func TestFailureEndsAStage(t *testing.T) {
+	failure := errors.New("the disk fails")
+	for want, result := range map[string]func(context.Context) error{
+		"the disk fails":         context.Context.Err,
+		"repair: the disk fails": func(ctx context.Context) error { return fmt.Errorf("repair: %w", context.Cause(ctx)) },
+	} {
+		life := newLifecycle()
+		err := life.runStage(t.Context(), func(ctx context.Context) error {
+			life.fail(failure)
+			<-ctx.Done()
+			return result(ctx)
+		})
+		if !errors.Is(err, failure) || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }

@@ -113,8 +113,7 @@ func (p *peering) buildParts() {
 	cfg := repair.Config{
 		Settings: p.cfg, Log: p.log, Dir: p.dir, Damage: p.damage, Disks: p.disks, Local: p.local,
 		Store: p.later.store.Load, Node: p.later.node.Load, AnsweringBoards: p.answeringBoards, Pace: p.paceCall,
-		RunStage: p.life.runStage, Fail: p.life.fail,
-		CloseAtStop: func(closer func() error) { p.life.closeAt(stepCloseFiles, closer) },
+		Fail: p.life.fail, CloseAtStop: func(closer func() error) { p.life.closeAt(stepCloseFiles, closer) },
 	}
 	p.repair, p.comparison = repair.New(cfg), repair.NewComparison(cfg)
 

@@ -92,7 +92,7 @@ func Start(ctx context.Context, cfg Config, log *slog.Logger) (*Server, error) {
 		{"beginning to serve", s.serveUnlessAuthIsLost},
 	} {
 		setStage(cfg.Doing, stage.name, s.peering)
-		if err := stage.run(ctx); err != nil {
+		if err := s.life.runStage(ctx, stage.run); err != nil {
 			return nil, errors.Join(err, s.Stop())
 		}
 	}
@@ -231,7 +231,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 	if err := s.dir.LostIdentity(); err != nil {
 		return s.peering.repair.JoinAsEmpty(ctx, err)
 	}
-	start, err := runUntilFailure(ctx, s.life, s.peering.local.Enter)
+	start, err := s.peering.local.Enter(ctx)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func (s *Server) openData(ctx context.Context, start *cluster.Start) (*replica, 
 	}
 
 	if start.WasMember {
-		if err := s.life.runStage(ctx, s.peering.local.Site().AwaitTurn); err != nil {
+		if err := s.peering.local.Site().AwaitTurn(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -276,21 +276,19 @@ func (s *Server) openData(ctx context.Context, start *cluster.Start) (*replica, 
 // awaitReady waits until this member has caught up with the leader, and the cluster knows its present name and
 // addresses.
 func (s *Server) awaitReady(ctx context.Context) error {
-	return s.life.runStage(ctx, func(ctx context.Context) error {
-		if err := s.services.awaitLeader(ctx); err != nil {
-			return err
-		}
-		if err := s.peering.local.WaitReported(ctx); err != nil {
-			return fmt.Errorf("stopped before the member was ready: %w", err)
-		}
-		return nil
-	})
+	if err := s.services.awaitLeader(ctx); err != nil {
+		return err
+	}
+	if err := s.peering.local.WaitReported(ctx); err != nil {
+		return fmt.Errorf("stopped before the member was ready: %w", err)
+	}
+	return nil
 }
 
 // awaitPlace waits until a member that replaces a voter has taken its place. Operators replace the next member as soon
 // as this one answers.
 func (s *Server) awaitPlace(ctx context.Context) error {
-	return s.life.awaitStage(ctx, func() bool { return !s.services.isReplacing() })
+	return awaitStage(ctx, func() bool { return !s.services.isReplacing() })
 }
 
 func (s *Server) compareWithBackup(ctx context.Context) error { return s.peering.backup.Compare(ctx) }

@@ -30,21 +30,20 @@ func (r *Repairer) AwaitBoardWithLog(ctx context.Context, refusal error, isEnoug
 		hasLeader := d.Leader != 0 && d.Leader != r.Dir.Identity().Member()
 		return len(d.Members) > 0 && (hasLeader || isEnough(d.LastTerm, d.Index))
 	}
-	return r.RunStage(ctx, func(ctx context.Context) error {
-		for tries := 0; !slices.ContainsFunc(r.Local.FindOtherBoards(ctx), hasLog); tries++ {
-			if !r.Local.KnowsOtherBoards() {
-				return refusal
-			}
-			if tries == 0 {
-				settings.SetDoing(r.Settings.Doing, func() string { return stage })
-				r.Log.Warn(stage, "if-none-comes-back", refusal)
-			}
-			if !wait.Sleep(ctx.Done(), askBoardsEvery) {
-				return fmt.Errorf("stopped before another node answered: %w", ctx.Err())
-			}
+
+	for tries := 0; !slices.ContainsFunc(r.Local.FindOtherBoards(ctx), hasLog); tries++ {
+		if !r.Local.KnowsOtherBoards() {
+			return refusal
 		}
-		return nil
-	})
+		if tries == 0 {
+			settings.SetDoing(r.Settings.Doing, func() string { return stage })
+			r.Log.Warn(stage, "if-none-comes-back", refusal)
+		}
+		if !wait.Sleep(ctx.Done(), askBoardsEvery) {
+			return fmt.Errorf("stopped before another node answered: %w", ctx.Err())
+		}
+	}
+	return nil
 }
 
 // noteDamagedLog finds out how far a salvage would get: from the database's index to the first lost entry.

@@ -105,32 +105,30 @@ func (r *Repairer) HealAtStart(ctx context.Context, cause error) error {
 	file := r.Dir.Database()
 	r.Damage.Found(file, cause)
 	settings.SetDoing(r.Settings.Doing, func() string { return "waiting: for a good copy of the damaged database" })
-	err := r.RunStage(ctx, func(ctx context.Context) error {
-		for pause := firstHealPause; ; pause *= 2 {
-			began, before := time.Now(), r.prospects(ctx)
-			err := r.tryRemedies(ctx)
-			if err == nil || errors.As(err, new(refusalError)) {
-				return err
-			}
 
-			r.Log.Warn("waiting for a good copy of the database from another member. "+
-				"If all other members are permanently lost, run the command shown; "+
-				"without a service, first stop this member",
-				"command", settings.SalvageCommand(&r.Settings.Config), "file", file, "error", err)
-			pause = min(pause, max(maxStartPause, 100*time.Since(began)), maxRunningPause)
-			for left := pause; left > 0 && r.prospects(ctx) == before; left -= lookAgainPause {
-				wait.Sleep(ctx.Done(), min(left, lookAgainPause))
-			}
-			if !wait.Sleep(ctx.Done(), firstHealPause/10) {
-				return fmt.Errorf("stopped before the database was repaired: %w", ctx.Err())
-			}
+	for pause := firstHealPause; ; pause *= 2 {
+		began, before := time.Now(), r.prospects(ctx)
+		err := r.tryRemedies(ctx)
+		if err == nil {
+			r.Log.Warn("this member has received a good copy of its database, and restarts", "file", file)
+			return ErrStartAgain
 		}
-	})
-	if err != nil {
-		return fmt.Errorf("%w; %w", cause, err)
+		if errors.As(err, new(refusalError)) {
+			return fmt.Errorf("%w; %w", cause, err)
+		}
+
+		r.Log.Warn("waiting for a good copy of the database from another member. "+
+			"If all other members are permanently lost, run the command shown; "+
+			"without a service, first stop this member",
+			"command", settings.SalvageCommand(&r.Settings.Config), "file", file, "error", err)
+		pause = min(pause, max(maxStartPause, 100*time.Since(began)), maxRunningPause)
+		for left := pause; left > 0 && r.prospects(ctx) == before; left -= lookAgainPause {
+			wait.Sleep(ctx.Done(), min(left, lookAgainPause))
+		}
+		if !wait.Sleep(ctx.Done(), firstHealPause/10) {
+			return fmt.Errorf("%w; stopped before the database was repaired: %w", cause, context.Cause(ctx))
+		}
 	}
-	r.Log.Warn("this member has received a good copy of its database, and restarts", "file", file)
-	return ErrStartAgain
 }
 
 // prospects returns a text that changes when another attempt to repair the database may have another result: when

@@ -25,16 +25,12 @@ func (e *JoinAsEmptyError) Error() string {
 // It waits until the other members have a leader, and returns an error for which Rejoins sets the data aside. The next
 // start then takes the place of the old member. If the member knows no other board, it returns cause.
 func (r *Repairer) JoinAsEmpty(ctx context.Context, cause error) error {
-	var id uint64
-	err := r.RunStage(ctx, func(ctx context.Context) (err error) {
-		id, err = r.Local.AwaitLeaderOfOthers(ctx, cause.Error())
-		return err
-	})
+	id, err := r.Local.AwaitLeaderOfOthers(ctx, cause.Error())
 	switch {
 	case errors.Is(err, cluster.ErrNoOtherBoard):
 		return cause
-	case err != nil:
-		return fmt.Errorf("stopped before the other members had a leader: %w", errors.Join(err, cause))
+	case err != nil: // ctx has ended
+		return fmt.Errorf("stopped before the other members had a leader: %w", errors.Join(context.Cause(ctx), cause))
 	}
 	return &JoinAsEmptyError{id, cause}
 }

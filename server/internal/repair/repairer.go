@@ -32,8 +32,6 @@ type Config struct {
 	// Pace slows down the answer to the call of ctx, so that it leaves room on the link.
 	Pace func(ctx context.Context)
 
-	// RunStage runs a wait of the start, and ends it if the member fails.
-	RunStage func(context.Context, func(context.Context) error) error
 	// CloseAtStop calls closer when no other member can call this one any more.
 	CloseAtStop func(closer func() error)
 	// Fail makes the member stop.
