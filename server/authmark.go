@@ -18,41 +18,39 @@ import (
 // holdInterval is how often a member that holds its clients back checks whether it still must.
 const holdInterval = 50 * time.Millisecond
 
-// authGuard keeps the member's authmark.Mark, and holds clients back if new data has lost authentication.
-type authGuard struct{ *replica }
+// The services keep the member's authmark.Mark, and hold clients back if new data has lost authentication.
 
 // hasLostAuth reports whether authentication is off only because other data has replaced the member's own.
-func (g authGuard) hasLostAuth() bool {
-	return !g.node.Rules().Enabled() && authmark.Read(g.dir.Path()).WasOnOutside(datadir.FormatID(g.clusterID()))
+func (s *services) hasLostAuth() bool {
+	return !s.node.Rules().Enabled() && authmark.Read(s.dir.Path()).WasOnOutside(datadir.FormatID(s.clusterID()))
 }
 
 // holdsClients reports whether the member must not begin to serve, since it would be more open than before.
-func (g authGuard) holdsClients() bool {
-	return !wait.IsClosed(g.life.servingLocal) && settings.HasClientPort(&g.cfg.Config) && g.hasLostAuth()
+func (s *services) holdsClients() bool {
+	return !wait.IsClosed(s.life.servingLocal) && settings.HasClientPort(&s.cfg.Config) && s.hasLostAuth()
 }
 
 // serveUnlessAuthIsLost ends the start. A member that holds its clients back opens its ports later: when authentication
 // is on again, or an operator has deleted the mark. It votes meanwhile.
 func (s *Server) serveUnlessAuthIsLost(context.Context) error {
-	g := s.services.auth
-	if g.hasLostAuth() {
+	if s.services.hasLostAuth() {
 		s.serveOwner()
 	}
-	if !g.holdsClients() {
+	if !s.services.holdsClients() {
 		s.serve()
 		return nil
 	}
 
-	f := settings.AuthLostFinding(&s.cfg.Config, g.node.Rules(), "this member")
+	f := settings.AuthLostFinding(&s.cfg.Config, s.services.node.Rules(), "this member")
 	s.log.Warn(f.Text, "finding", f.ID, "remedy", f.Remedy+" "+f.Command)
 	// Owner: lifecycle; ends when the ports are open, or the stop begins.
 	s.life.wg.Go(func() {
-		for g.holdsClients() {
+		for s.services.holdsClients() {
 			if !wait.Sleep(s.life.stopping, holdInterval) {
 				return
 			}
 		}
-		wait.Signal(g.rulesChanged) // the mark may be gone
+		wait.Signal(s.services.rulesChanged) // the mark may be gone
 		s.serve()
 	})
 	return nil
@@ -74,44 +72,44 @@ func (s *Server) serveOwner() {
 }
 
 // keepMark makes the mark follow the data, from the moment at which the member has caught up until ctx ends.
-func (g authGuard) keepMark(ctx context.Context) {
-	if !wait.For(ctx.Done(), g.node.Ready()) {
+func (s *services) keepMark(ctx context.Context) {
+	if !wait.For(ctx.Done(), s.node.Ready()) {
 		return
 	}
 
-	g.updateMark()
-	for wait.For(ctx.Done(), g.rulesChanged) {
-		g.updateMark()
+	s.updateMark()
+	for wait.For(ctx.Done(), s.rulesChanged) {
+		s.updateMark()
 	}
-	g.updateMark() // the last change may have come together with the stop
+	s.updateMark() // the last change may have come together with the stop
 }
 
 // markBeforeAnswer makes AuthEnable answer only when this member's mark is on the disk. With keepMark alone, a power
 // cut could leave a mark that says off.
-func (g authGuard) markBeforeAnswer(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+func (s *services) markBeforeAnswer(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 		resp, err := next(ctx, req, info, handler)
 		if _, isEnable := req.(*pb.AuthEnableRequest); isEnable && err == nil {
-			g.updateMark()
+			s.updateMark()
 		}
 		return resp, err
 	}
 }
 
-func (g authGuard) updateMark() {
-	g.markMu.Lock()
-	defer g.markMu.Unlock()
+func (s *services) updateMark() {
+	s.markMu.Lock()
+	defer s.markMu.Unlock()
 
 	mark := authmark.Mark{State: authmark.Off}
-	if g.node.Rules().Enabled() {
-		mark = authmark.Mark{State: authmark.On, Cluster: datadir.FormatID(g.clusterID())}
+	if s.node.Rules().Enabled() {
+		mark = authmark.Mark{State: authmark.On, Cluster: datadir.FormatID(s.clusterID())}
 	}
-	if g.hasLostAuth() || mark == authmark.Read(g.dir.Path()) {
+	if s.hasLostAuth() || mark == authmark.Read(s.dir.Path()) {
 		return
 	}
 
-	if err := mark.Save(g.dir.Path()); err != nil {
-		_ = os.Remove(g.dir.File(authmark.FileName)) // no mark is better than a wrong one; this needs no free space
-		g.log.Warn("could not record whether authentication is on; the next start tries again", "error", err)
+	if err := mark.Save(s.dir.Path()); err != nil {
+		_ = os.Remove(s.dir.File(authmark.FileName)) // no mark is better than a wrong one; this needs no free space
+		s.log.Warn("could not record whether authentication is on; the next start tries again", "error", err)
 	}
 }

@@ -45,7 +45,7 @@ func (s *services) buildGRPC() {
 	unary := chainUnary(calls.UnaryInterceptor, chainUnary(s.api.UnaryInterceptor, s.streams.UnaryInterceptor))
 	cfg := wire.Config{
 		Codec: api.Codec(), Credentials: clientport.Credentials(),
-		UnaryInterceptor:  s.auth.markBeforeAnswer(unary),
+		UnaryInterceptor:  s.markBeforeAnswer(unary),
 		StreamInterceptor: chainStream(calls.StreamInterceptor, chainStream(s.paceSnapshot, s.streams.Interceptor)),
 		MaxMessageBytes:   s.cfg.MaxRequestBytes + api.MessageOverhead, MaxStreams: s.cfg.MaxStreams,
 		KeepaliveMinTime: s.cfg.KeepaliveMinTime, KeepaliveInterval: s.cfg.KeepaliveInterval,

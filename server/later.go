@@ -8,12 +8,9 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"limpet/api"
-	"limpet/cluster"
 	"limpet/internal/wait"
 	"limpet/raftfsm"
 	"limpet/server/internal/peercall"
@@ -42,7 +39,7 @@ func (l *laterParts) isCaughtUp() bool {
 
 // waitsForAuth is holdsClients for a member that has caught up. Until then, authentication may still arrive.
 func (l *laterParts) waitsForAuth() bool {
-	return l.isCaughtUp() && l.services.Load().auth.holdsClients()
+	return l.isCaughtUp() && l.services.Load().holdsClients()
 }
 
 // revision returns that of the database, or 0 until it is open.
@@ -118,19 +115,16 @@ func (l *laterParts) flush(ctx context.Context) error {
 	return s.store.WaitDurable(ctx, s.store.Applied())
 }
 
-// leaderMethod describes a method that returns an error if this member does not lead. It can be called before the
-// services are built, when the member does not lead either.
-func leaderMethod[Req any, PReq interface {
-	*Req
-	proto.Message
-}, Resp proto.Message](
-	later *laterParts, name string, fn func(*api.Server, context.Context, PReq) (Resp, error),
-) grpc.MethodDesc {
-	return cluster.Method(name, func(ctx context.Context, r PReq) (none Resp, _ error) {
-		s := later.services.Load()
+// whileLeading returns a handler of the peer port that calls fn if this member leads. Before the services are built,
+// it does not lead either.
+func whileLeading[Req, Resp any](
+	l *laterParts, fn func(*api.Server, context.Context, Req) (Resp, error),
+) func(context.Context, Req) (Resp, error) {
+	return func(ctx context.Context, r Req) (none Resp, _ error) {
+		s := l.services.Load()
 		if s == nil || !s.node.Leading() {
 			return none, raftfsm.ErrNotLeader
 		}
 		return fn(s.api, ctx, r)
-	})
+	}
 }

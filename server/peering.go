@@ -218,12 +218,12 @@ func (p *peering) methods() []grpc.MethodDesc {
 		cluster.Method("Rebuild", p.comparison.ServeRebuild),
 		cluster.Method("Curves", p.later.serveCurves),
 		cluster.Method(backups.SharedMethod, p.backup.ServeShared),
-		leaderMethod(p.later, "MemberAdd", (*api.Server).LeadMemberAdd),
-		leaderMethod(p.later, "MemberRemove", (*api.Server).LeadMemberRemove),
-		leaderMethod(p.later, "MemberUpdate", (*api.Server).LeadMemberUpdate),
-		leaderMethod(p.later, "MemberPromote", (*api.Server).LeadMemberPromote),
-		leaderMethod(p.later, "LeaseKeepAlive", (*api.Server).LeadKeepAlive),
-		leaderMethod(p.later, "LeaseTimeToLive", (*api.Server).LeadTimeToLive),
+		cluster.Method("MemberAdd", whileLeading(p.later, (*api.Server).LeadMemberAdd)),
+		cluster.Method("MemberRemove", whileLeading(p.later, (*api.Server).LeadMemberRemove)),
+		cluster.Method("MemberUpdate", whileLeading(p.later, (*api.Server).LeadMemberUpdate)),
+		cluster.Method("MemberPromote", whileLeading(p.later, (*api.Server).LeadMemberPromote)),
+		cluster.Method("LeaseKeepAlive", whileLeading(p.later, (*api.Server).LeadKeepAlive)),
+		cluster.Method("LeaseTimeToLive", whileLeading(p.later, (*api.Server).LeadTimeToLive)),
 	)
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -181,8 +180,6 @@ type replica struct {
 	port *peer.Port
 
 	keyMemory *keymemory.Guard
-
-	markMu sync.Mutex // held while authGuard updates its file
 }
 
 // openReplica opens the raft log, which brings the database up to date.

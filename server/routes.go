@@ -79,7 +79,7 @@ func (rt *router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !isFound || !isOnPort:
 		http.NotFound(w, r)
-	case needsRules && !hasRules, hasData && s.auth.holdsClients():
+	case needsRules && !hasRules, hasData && s.holdsClients():
 		rt.closed.ServeHTTP(w, r)
 	case s == nil:
 		rt.early.ServeHTTP(w, r)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,7 +24,7 @@ import (
 // services answer clients from a replica, and do the work in the background.
 type services struct {
 	*replica
-	auth authGuard
+	markMu sync.Mutex // held while updateMark changes its file
 
 	api      *api.Server
 	streams  *api.Streams
@@ -38,7 +39,7 @@ type services struct {
 
 // newServices builds the services for the clients of grpcPort and of HTTP, and what observes them.
 func newServices(r *replica, p *peering, grpcPort *clientport.Port) (*services, error) {
-	s := &services{replica: r, auth: authGuard{r}, grpcPort: grpcPort, api: r.newAPI(p.backup.PublicKey)}
+	s := &services{replica: r, grpcPort: grpcPort, api: r.newAPI(p.backup.PublicKey)}
 	s.liveness = &liveness.Checker{
 		CheckRaft: r.node.CheckRaftLoop, Progress: r.node.LocalProgress, DiskErr: r.diskErr,
 		DiskStalls: liveness.ThreadWaitsForDisk,
@@ -99,7 +100,7 @@ func (r *replica) newAPI(backupPublicKey func() string) *api.Server {
 // healthRead reads a key for the health endpoints.
 func (s *services) healthRead(ctx context.Context, serializable bool) error {
 	if !serializable {
-		if s.auth.holdsClients() {
+		if s.holdsClients() {
 			return errNotServing
 		}
 		if !wait.IsClosed(s.life.serving) && s.dir.Identity().Imported {
@@ -148,7 +149,7 @@ func (s *services) runBackground(p *peering) error {
 	run(s.local.TrackContacts)
 	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
 	run(s.local.CallWitness)
-	run(s.auth.keepMark)
+	run(s.keepMark)
 	run(p.comparison.RunRebuilds)
 	run(func(ctx context.Context) { p.repair.Scrub(ctx, p.tokens, s.clusterID) })
 	run(func(ctx context.Context) { p.repair.KeepHealed(ctx, p.comparison, s.handOver) })
@@ -193,7 +194,7 @@ func (s *services) serveWithoutLeader(logged bool) bool {
 	st, applied := s.node.Status(), s.store.Applied()
 	switch {
 	case s.isReplacing(), s.node.Membership().Self == nil && st.Leader != 0: // see awaitPlace
-	case s.auth.holdsClients():
+	case s.holdsClients():
 	case applied > 0:
 		if s.serveGRPC() {
 			s.log.Warn("no leader: this member only serves serializable reads, "+
