@@ -1,6 +1,11 @@
 package server
 
-import "limpet/server/internal/admin"
+import (
+	"os"
+
+	"limpet/server/datadir"
+	"limpet/server/internal/admin"
+)
 
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
 var ErrOnlyMember = admin.ErrOnlyMember
@@ -23,4 +28,6 @@ func (s *Server) serveAdmin() {
 		InCluster: s.life.built, IsCaughtUp: s.later.isCaughtUp,
 	}
 	s.serveHTTP(l, a.Handler())
+	// If that fails, the next start removes the file, and reports a crash; see openEvents.
+	s.life.callAt(stepDrain, func() { _ = os.Remove(s.dir.File(datadir.AdminSocket)) })
 }
