@@ -215,8 +215,6 @@ func (s *Server) openPeers(context.Context) (err error) {
 	s.life.callAt(stepHandOver, cancel) // what a member sees while it stops is no finding
 	// Owner: lifecycle; ends when Stop cancels ctx.
 	s.life.wg.Go(func() { s.peering.health.Run(ctx, s.peering.local) })
-	// Owner: lifecycle; ends when Stop cancels ctx.
-	s.life.wg.Go(func() { s.peering.health.SampleKubeServers(ctx) })
 	return nil
 }
 

@@ -150,6 +150,7 @@ func (s *services) runBackground(p *peering) error {
 	run(func(ctx context.Context) { s.local.AgreeOnHold(ctx, s.setHoldLimit) })
 	run(s.local.CallWitness)
 	run(s.keepMark)
+	run(p.health.SampleKubeServers)
 	run(p.comparison.RunRebuilds)
 	run(func(ctx context.Context) { p.repair.Scrub(ctx, p.tokens, s.clusterID) })
 	run(func(ctx context.Context) { p.repair.KeepHealed(ctx, p.comparison, s.handOver) })

@@ -30,11 +30,9 @@ func (m *Monitor) CountK3s(limit int) (_ *kubeservers.Count, isPending bool) {
 	return nil, false
 }
 
-// SampleKubeServers runs until ctx ends.
+// SampleKubeServers runs until ctx ends. The raft log must be open.
 func (m *Monitor) SampleKubeServers(ctx context.Context) {
 	for wait.Tick(ctx.Done(), kubeservers.SampleInterval) {
-		if node := m.Node(); node != nil {
-			m.kubeServers.Sample(m.Store().View(), node.Leader() != 0)
-		}
+		m.kubeServers.Sample(m.Store().View(), m.Node().Leader() != 0)
 	}
 }
