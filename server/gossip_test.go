@@ -22,7 +22,7 @@ func TestCopyIsFoundDuringTheStart(t *testing.T) {
 		}
 		defer func() { _ = dir.Close() }()
 		log := &finding.Log{Logger: slog.New(slog.DiscardHandler)}
-		p := &peering{environment: &environment{log: log, life: newLifecycle()}, dir: dir, opening: make(chan struct{})}
+		p := &peering{environment: &environment{log: log, life: newLifecycle(), dir: dir}, opening: make(chan struct{})}
 		time.AfterFunc(time.Second, func() {
 			p.local = cluster.New(cluster.Config{Logger: log.Logger, Roster: cluster.OpenRoster(dir.File("peers"))})
 			close(p.opening)

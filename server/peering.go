@@ -22,7 +22,6 @@ import (
 	"limpet/raftfsm"
 	"limpet/server/datadir"
 	"limpet/server/internal/backups"
-	"limpet/server/internal/diskspace"
 	"limpet/server/internal/health"
 	"limpet/server/internal/repair"
 )
@@ -30,8 +29,6 @@ import (
 // peering connects a member with the others. It answers them before the member is in a cluster.
 type peering struct {
 	*environment
-	dir             *datadir.Dir
-	disks           *diskspace.Monitor
 	events          *events.Log
 	tokens          *datadir.TokenStore // nil: the member has no token
 	gossip          *discovery.Gossip   // nil: the member does not gossip
@@ -53,20 +50,16 @@ type peering struct {
 }
 
 // openPeering opens gossip, and serves other members on the listeners.
-func openPeering(
-	env *environment, dir *datadir.Dir, disks *diskspace.Monitor, listeners []net.Listener, clients *clientPorts,
-	later *laterParts,
-) (*peering, error) {
-	p := &peering{environment: env, dir: dir, disks: disks, later: later, gossipChanged: make(chan struct{}, 1)}
-	p.opening = make(chan struct{})
+func openPeering(env *environment, listeners []net.Listener, ports *clientPorts, later *laterParts) (*peering, error) {
+	p := &peering{environment: env, later: later, opening: make(chan struct{}), gossipChanged: make(chan struct{}, 1)}
 	defer close(p.opening)
 	p.openEvents()
 	p.health = health.New(health.Config{
 		Settings: p.cfg, Log: p.log, RecentLog: p.recentLog, Events: p.events, Metrics: p.metrics, Wear: p.wear,
-		Dir: dir, Backup: &p.backup, Store: later.store.Load, Node: later.node.Load, WaitsForAuth: later.waitsForAuth,
+		Dir: p.dir, Backup: &p.backup, Store: later.store.Load, Node: later.node.Load, WaitsForAuth: later.waitsForAuth,
 	})
 	p.network, p.listenAddresses = p.cfg.PeerNetwork(), specificAddresses(listeners)
-	self := dir.Identity().Member()
+	self := p.dir.Identity().Member()
 	secure, err := p.cfg.ChoosePeerTLS(self, p.cfg.AcceptsAnybody())
 	if err != nil {
 		return nil, err
@@ -78,12 +71,12 @@ func openPeering(
 	var witnessTLS *tls.Config
 	if p.cfg.Tokens != nil {
 		witnessTLS = p.cfg.Keyring.TLSForWitness(self)
-		p.tokens = datadir.NewTokenStore(dir.Path(), p.cfg.Tokens, p.cfg.Keyring, func() {
+		p.tokens = datadir.NewTokenStore(p.dir.Path(), p.cfg.Tokens, p.cfg.Keyring, func() {
 			p.onTokensChanged()
-			clients.closeUntrustedClients()
+			ports.closeUntrustedClients()
 		})
 	}
-	roster := cluster.OpenRoster(dir.File(datadir.PeersFile))
+	roster := cluster.OpenRoster(p.dir.File(datadir.PeersFile))
 	roster.SetNetwork(p.network)
 	if err := p.openGossip(roster); err != nil {
 		return nil, err

@@ -19,12 +19,9 @@ import (
 	"limpet/internal/member/settings"
 	"limpet/internal/wait"
 	"limpet/lease"
-	"limpet/login"
 	"limpet/peer"
 	"limpet/raftfsm"
-	"limpet/server/datadir"
 	"limpet/server/internal/backups"
-	"limpet/server/internal/diskspace"
 	"limpet/server/internal/repair"
 	"limpet/sqlstore"
 	"limpet/txn"
@@ -49,8 +46,6 @@ type appliedState struct {
 	store          *sqlstore.Store
 	hub            *watch.Hub
 	lessor         *lease.Lessor
-	login          *login.Authenticator
-	disks          *diskspace.Monitor
 	local          *cluster.Local
 	membersChanged chan struct{} // holds one: the members or the settings of the cluster's backup may have changed
 	rulesChanged   chan struct{} // holds one: authentication may have been turned on or off
@@ -58,9 +53,9 @@ type appliedState struct {
 }
 
 // openState opens the database.
-func openState(p *peering, users *login.Authenticator) (_ *appliedState, err error) {
+func openState(p *peering) (_ *appliedState, err error) {
 	a := &appliedState{
-		environment: p.environment, login: users, disks: p.disks, local: p.local, later: p.later,
+		environment: p.environment, local: p.local, later: p.later,
 		membersChanged: p.backup.Changed, rulesChanged: make(chan struct{}, 1),
 	}
 	began, self := time.Now(), p.dir.Identity().Member()
@@ -174,7 +169,6 @@ func (a *appliedState) onLeading(leading bool) {
 // replica is this member's copy of the cluster's data: the database, and the raft log that changes it.
 type replica struct {
 	*appliedState
-	dir  *datadir.Dir
 	self uint64 // ID of this member
 	node *raftfsm.Node
 	port *peer.Port
@@ -218,7 +212,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	if err := p.dir.SaveHasLog(); err != nil {
 		a.log.Debug("the identity could not be written; the next start tries again", "error", err)
 	}
-	r := &replica{appliedState: a, dir: p.dir, self: self, node: node, port: p.port}
+	r := &replica{appliedState: a, self: self, node: node, port: p.port}
 	r.keyMemory = keymemory.NewGuard(a.store, node, a.local.SmallestMember)
 	a.life.callAt(stepHandOver, r.handOver)
 	a.life.callAt(stepHandOver, node.StopHolding) // runs before handOver

@@ -34,11 +34,8 @@ type Server struct {
 	*environment
 
 	// The stages of Start open these in this order, and give them to the later ones.
-	login         *login.Authenticator
 	ports         *clientPorts
 	peerListeners []net.Listener
-	dir           *datadir.Dir
-	disks         *diskspace.Monitor
 	peering       *peering
 	services      *services
 
@@ -54,6 +51,10 @@ type environment struct {
 	wear    *wear.Meter
 	damage  *damage.History
 	budget  *memory.Budget
+
+	login *login.Authenticator // set by the stage listen
+	dir   *datadir.Dir         // set by the stage openDir, as disks is
+	disks *diskspace.Monitor
 
 	uploaded atomic.Int64 // bytes of backups and snapshots that went to other machines; see socket.WithCounter
 
@@ -207,7 +208,7 @@ func (s *Server) findInitialMembers(ctx context.Context) error {
 
 // openPeers opens gossip, the port for other members and the admin socket.
 func (s *Server) openPeers(context.Context) (err error) {
-	if s.peering, err = openPeering(s.environment, s.dir, s.disks, s.peerListeners, s.ports, &s.later); err != nil {
+	if s.peering, err = openPeering(s.environment, s.peerListeners, s.ports, &s.later); err != nil {
 		return err
 	}
 	s.serveAdmin()
@@ -258,7 +259,7 @@ func (s *Server) enterCluster(ctx context.Context) error {
 
 // openData opens the database, and then the raft log.
 func (s *Server) openData(ctx context.Context, start *cluster.Start) (*replica, error) {
-	state, err := openState(s.peering, s.login)
+	state, err := openState(s.peering)
 	if err != nil {
 		return nil, err
 	}

@@ -56,7 +56,6 @@ type member struct {
 	*Server
 	*services
 	*replica
-	dir     *datadir.Dir // which Server and replica both have
 	backup  *backups.Runner
 	t       testing.TB
 	conn    *grpc.ClientConn
@@ -112,7 +111,7 @@ func connect(t testing.TB, s *Server) *member {
 		t.Fatal(err)
 	}
 	m := &member{Server: s, services: s.services, t: t, conn: conn, kv: pb.NewKVClient(conn)}
-	m.replica, m.dir = m.services.replica, s.dir
+	m.replica = m.services.replica
 	m.backup = &s.peering.backup
 	t.Cleanup(func() {
 		_ = conn.Close()
