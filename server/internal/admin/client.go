@@ -111,11 +111,7 @@ func (a *Admin) ShareBackup(ctx context.Context, flags ...string) error {
 // RollBackBackup gives the cluster the backup settings that it had before an edit of flags. It does nothing if an
 // order has come since.
 func (a *Admin) RollBackBackup(ctx context.Context, before sharedbackup.Settings) error {
-	content, err := json.Marshal(before)
-	if err != nil {
-		return err
-	}
-	return a.post(ctx, undoPath, content)
+	return a.postJSON(ctx, undoPath, before)
 }
 
 // EndBackup makes the cluster forget its continuous backup. It fails while a member has --backup.
@@ -137,6 +133,15 @@ func (a *Admin) AcceptData(ctx context.Context) error {
 func (a *Admin) post(ctx context.Context, path string, content []byte) error {
 	_, err := call[cluster.Report](ctx, a, http.MethodPost, path, content)
 	return err
+}
+
+// postJSON is post with request as JSON.
+func (a *Admin) postJSON(ctx context.Context, path string, request any) error {
+	content, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	return a.post(ctx, path, content)
 }
 
 // maxAnswer is enough for the bug report of a large cluster.

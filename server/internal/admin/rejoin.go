@@ -29,11 +29,7 @@ func LookAtSite(ctx context.Context, a *Admin) (site.Sight, error) {
 
 // Rejoin makes the member stop with a RejoinError.
 func Rejoin(ctx context.Context, a *Admin, target site.Cluster) error {
-	request, err := json.Marshal(target)
-	if err != nil {
-		return err
-	}
-	return a.post(ctx, rejoinPath, request)
+	return a.postJSON(ctx, rejoinPath, target)
 }
 
 func (a *Server) look(w http.ResponseWriter, r *http.Request) {
