@@ -105,20 +105,20 @@ func New(cfg Config) *Monitor {
 	}
 	m.verdict = events.NewDamper(strings.TrimSpace(last), findingSettle)
 	m.Metrics.WatchFindings(m.latest.Load)
-	m.certificatesEnd = prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "limpet_certificate_expiry_timestamp_seconds",
-		Help: "Unix time at which the first of this member's certificate files expires, at most a minute old; 0: none.",
-	})
-	m.k3sServers = prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "limpet_k3s_servers",
-		Help: "Number of k3s servers, running or not, at most a minute old; 0: none, or not known.",
-	})
-	m.k3sRunning = prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "limpet_k3s_servers_running",
-		Help: "How many of limpet_k3s_servers have a running API server.",
-	})
-	m.Metrics.Registry.MustRegister(m.certificatesEnd, m.k3sServers, m.k3sRunning)
+	m.certificatesEnd = m.newGauge("limpet_certificate_expiry_timestamp_seconds",
+		"Unix time at which the first of this member's certificate files expires, at most a minute old; 0: none.")
+	m.k3sServers = m.newGauge("limpet_k3s_servers",
+		"Number of k3s servers, running or not, at most a minute old; 0: none, or not known.")
+	m.k3sRunning = m.newGauge("limpet_k3s_servers_running",
+		"How many of limpet_k3s_servers have a running API server.")
 	return m
+}
+
+// newGauge returns a gauge that is registered.
+func (m *Monitor) newGauge(name, help string) prometheus.Gauge {
+	gauge := prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
+	m.Metrics.Registry.MustRegister(gauge)
+	return gauge
 }
 
 // Run looks until ctx ends. The event of the start causes the first look.
