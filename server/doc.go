@@ -2,14 +2,19 @@
 //
 // Start builds these in their order. Each gets the earlier ones that it needs, and none knows the Server.
 //
-//   - clientPorts: the ports for clients and for metrics.
+//   - clientPorts: the ports for clients, for metrics and for the console.
 //   - peering: gossip, the tokens, and the port for other members.
-//   - adminServer: the socket in the data directory.
+//   - admin.Server: the socket in the data directory.
 //   - appliedState and replica: the database, and the raft log that changes it.
-//   - services: gRPC, the pages over HTTP, the comparison of the data and the continuousBackup.
+//   - services: gRPC, the pages over HTTP, and the work in the background.
 //
-// The first three answer long before the services exist, and find them in laterParts. Each part tells the
+// The first three answer long before the services exist, and find the later ones in laterParts. Each part tells the
 // lifecycle how it is closed; stopStep has the order, and its reasons.
 //
-// The settings and the tools for a stopped member are aliases here. Their comments show their fields and methods.
+// A job with rules of its own is a package below server/internal: prepare, repair, backups, health and admin. Each gets
+// the values and functions that it needs, and none of the types above. Repair, backups and health answer other members,
+// so openPeering builds them.
+//
+// The settings, Admin and the tools for a stopped member are aliases here. Their comments show their fields and
+// methods.
 package server
