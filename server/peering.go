@@ -65,7 +65,7 @@ func openPeering(env *environment, listeners []net.Listener, ports *clientPorts,
 		return nil, err
 	}
 	if secure.Accept == nil {
-		warnOfPlainPeers(p.cfg, p.log)
+		health.WarnOfPlainPeers(p.cfg, p.log)
 	}
 	// Gossip and the port need the tokens, and must follow their changes. Only a member with a replica changes them.
 	var witnessTLS *tls.Config

@@ -23,6 +23,7 @@ import (
 	"limpet/server/clientport"
 	"limpet/server/datadir"
 	"limpet/server/internal/diskspace"
+	"limpet/server/internal/health"
 	"limpet/server/internal/prepare"
 	"limpet/server/memtune"
 	"limpet/sqlstore"
@@ -147,8 +148,8 @@ func (s *Server) listen(context.Context) (err error) {
 	for _, l := range listeners {
 		s.peerListeners = append(s.peerListeners, l)
 	}
-	logTLSWarnings(s.cfg, s.log)
-	logValueWarnings(s.cfg, s.log)
+	health.LogTLSWarnings(s.cfg, s.log)
+	health.LogValueWarnings(s.cfg, s.log)
 	return err
 }
 
@@ -162,13 +163,13 @@ func (s *Server) openDir(context.Context) (err error) {
 	if s.dir.LostIdentity() != nil {
 		return nil // see enterCluster
 	}
-	warnOfWritableDir(s.cfg, s.log)
-	warnOfIgnoredURLs(s.cfg, s.log)
+	health.WarnOfWritableDir(s.cfg, s.log)
+	health.WarnOfIgnoredURLs(s.cfg, s.log)
 	if s.dir.Identity().InCluster() {
 		// Owner: lifecycle; ends when the DNS has answered, or after lookupTimeout.
-		s.life.wg.Go(func() { logInitialCluster(s.cfg, s.log) })
+		s.life.wg.Go(func() { health.LogInitialCluster(s.cfg, s.log) })
 	} else {
-		warnOfPair(s.cfg, s.log)
+		health.WarnOfPair(s.cfg, s.log)
 	}
 	if s.dir.Identity().Recovering != "" {
 		return fmt.Errorf("limpet recover did not finish on %s: run it again", s.cfg.DataDir)

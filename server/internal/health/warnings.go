@@ -1,4 +1,4 @@
-package server
+package health
 
 import (
 	"net/url"
@@ -15,9 +15,9 @@ import (
 // maxAdvisedQuota is the largest database that etcd advises.
 const maxAdvisedQuota = 8 << 30
 
-// logValueWarnings reports values that were misread. It also logs numbers that are out of bounds, or larger than is
+// LogValueWarnings reports values that were misread. It also logs numbers that are out of bounds, or larger than is
 // useful, as etcd does.
-func logValueWarnings(c *settings.Start, log *finding.Log) {
+func LogValueWarnings(c *settings.Start, log *finding.Log) {
 	if misread := *settings.MisreadOf(&c.Config); len(misread) > 0 { // limpet server has logged each of them
 		log.Keep(finding.SettingsMisread, "some settings are ignored or misread: "+strings.Join(misread, "; "))
 	}
@@ -32,8 +32,8 @@ func logValueWarnings(c *settings.Start, log *finding.Log) {
 	}
 }
 
-// logTLSWarnings warns of settings of TLS that have no effect, and of listeners that anybody can use.
-func logTLSWarnings(c *settings.Start, log *finding.Log) {
+// LogTLSWarnings warns of settings of TLS that have no effect, and of listeners that anybody can use.
+func LogTLSWarnings(c *settings.Start, log *finding.Log) {
 	given := c.ClientTLS.Cert != "" || c.AutoTLS || c.ClientTLS.ClientAuth
 	switch {
 	case c.ClientTLS.Cert != "" && c.AutoTLS:
@@ -81,8 +81,8 @@ func logTLSWarnings(c *settings.Start, log *finding.Log) {
 	}
 }
 
-// warnOfPlainPeers warns if members speak to other machines without TLS.
-func warnOfPlainPeers(c *settings.Start, log *finding.Log) {
+// WarnOfPlainPeers warns if members speak to other machines without TLS.
+func WarnOfPlainPeers(c *settings.Start, log *finding.Log) {
 	if remote := settings.RemoteURLs(c.ExplicitPeerURLs()); len(remote) > 0 {
 		log.Raise(finding.PlainPeers, "peer traffic is not encrypted: "+
 			"anyone on the network between the members can read and change all data; "+
@@ -90,9 +90,9 @@ func warnOfPlainPeers(c *settings.Start, log *finding.Log) {
 	}
 }
 
-// warnOfWritableDir warns if other users can change the data directory: they could replace the token, or the
+// WarnOfWritableDir warns if other users can change the data directory: they could replace the token, or the
 // data.
-func warnOfWritableDir(c *settings.Start, log *finding.Log) {
+func WarnOfWritableDir(c *settings.Start, log *finding.Log) {
 	info, err := os.Stat(c.DataDir)
 	if err != nil || info.Mode().Perm()&0o022 == 0 {
 		return
@@ -106,8 +106,8 @@ func warnOfWritableDir(c *settings.Start, log *finding.Log) {
 	})
 }
 
-// warnOfIgnoredURLs warns of peer URLs that an operator has chosen and Start.ObeysChosen ignores.
-func warnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
+// WarnOfIgnoredURLs warns of peer URLs that an operator has chosen and Start.ObeysChosen ignores.
+func WarnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
 	if c.Tokens == nil || c.ObeysChosen() {
 		return
 	}
@@ -120,17 +120,17 @@ func warnOfIgnoredURLs(c *settings.Start, log *finding.Log) {
 	}
 }
 
-// warnOfPair warns the founders of a cluster of two.
-func warnOfPair(c *settings.Start, log *finding.Log) {
+// WarnOfPair warns the founders of a cluster of two.
+func WarnOfPair(c *settings.Start, log *finding.Log) {
 	if c.BootstrapExpect == 2 && !c.ExpectWitness {
 		log.Warn("a cluster of two stops if either member is lost: add a third node, or a witness " +
 			"(--expect-witness; see limpet witness invite --help)")
 	}
 }
 
-// logInitialCluster logs how --initial-cluster differs from the other settings of a member that belongs to a
+// LogInitialCluster logs how --initial-cluster differs from the other settings of a member that belongs to a
 // cluster. It starts all the same, since its data directory has the members.
-func logInitialCluster(c *settings.Start, log *finding.Log) {
+func LogInitialCluster(c *settings.Start, log *finding.Log) {
 	if err := c.CompareInitialCluster(); err != nil {
 		log.Info("--initial-cluster differs from the member list in the data directory; the stored list applies, "+
 			"and the flag only adds addresses to try", "difference", err)
