@@ -159,7 +159,9 @@ func testMemberWithoutTheKeyShipsNothingInClear(t *testing.T) {
 	}
 	cfg.Backup.PublicKey = ""
 	m = start(t, cfg)
-	testtime.Until(t, "the refusal", func() bool { return strings.Contains(m.backup.State().Error, "no --backup-public-key") })
+	testtime.Until(t, "the refusal", func() bool {
+		return strings.Contains(m.backup.State().Error, "no --backup-public-key")
+	})
 	if entries, err := os.ReadDir(cfg.Backup.Place); err != nil || len(entries) > 0 {
 		t.Errorf("the new disk has %v (%v), want nothing", entries, err)
 	}

@@ -30,8 +30,10 @@ func TestFailureDuringASuccessfulStageIsKept(t *testing.T) {
 func TestFailureEndsAStage(t *testing.T) {
 	failure := errors.New("the disk fails")
 	for want, result := range map[string]func(context.Context) error{
-		"the disk fails":         context.Context.Err,
-		"repair: the disk fails": func(ctx context.Context) error { return fmt.Errorf("repair: %w", context.Cause(ctx)) },
+		"the disk fails": context.Context.Err,
+		"repair: the disk fails": func(ctx context.Context) error {
+			return fmt.Errorf("repair: %w", context.Cause(ctx))
+		},
 	} {
 		life := newLifecycle()
 		err := life.runStage(t.Context(), func(ctx context.Context) error {
