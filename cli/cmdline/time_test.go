@@ -41,6 +41,7 @@ var spellings = []string{
 	"December 25, 2026, 20:36:00 (UTC+02:00)",                          // AWS's console
 	"Fri, 25 Dec 2026 19:36:00 +0100 (CET)",                            // mail
 	"2026-12-25 15:36:00 -0300 -03",                                    // Go, in a zone without a name
+	"2026-12-26 00:21:00 +05:45 +0545",                                 // date with %:z %Z, in such a zone
 	"18:36 (UTC)", "18:36(utc)", "20:36 (UTC +02:00)", "13:36 (America/New_York)", "19:36 CET (UTC+01:00)",
 	"19:36 (84 minutes ago)", "2026-12-25 19:36 (Friday)",
 	"2026-12-25 15:36:00 GMT−3", // the console

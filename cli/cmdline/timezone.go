@@ -73,7 +73,8 @@ func findZone(words []string, now time.Time) (*time.Location, error) {
 
 // isOffsetWithName reports whether two words are one zone as Go prints it: "+0100 CET", or "-0300 -03".
 func isOffsetWithName(offset, name string) bool {
-	isOtherOffset := offsetPattern().MatchString(name) && !strings.HasPrefix(offset, name)
+	compact := strings.ReplaceAll(offset, ":", "")
+	isOtherOffset := offsetPattern().MatchString(name) && !strings.HasPrefix(compact, strings.ReplaceAll(name, ":", ""))
 	return offsetPattern().MatchString(offset) && !isOtherOffset
 }
 
