@@ -254,9 +254,10 @@ func (p *changePrinter) printRow(rev, at, kind, version, size, change, lease, by
 func (p *changePrinter) printValue(value []byte) error {
 	text := printer.OneLine(value)
 	if printer.IsText(value) {
-		text = strings.ReplaceAll(strings.TrimRight(string(value), "\n"), "\n", "\n    ")
+		indenter := strings.NewReplacer("\n", "\n    ", "\r", `\r`)
+		text = shell.Escape(indenter.Replace(strings.TrimRight(string(value), "\n")))
 	}
-	_, err := fmt.Fprintf(p.w, "    %s\n", shell.Escape(strings.ReplaceAll(text, "\r", `\r`)))
+	_, err := fmt.Fprintf(p.w, "    %s\n", text)
 	return err
 }
 
