@@ -70,6 +70,20 @@ func TestMisreadFiles(t *testing.T) {
 	golden.Cases(t, refusals)
 }
 
+// TestMisreadFileOfAMemberThatRestoresItself checks that such a member starts without data, which is normal for it.
+func TestMisreadFileOfAMemberThatRestoresItself(t *testing.T) {
+	cleanEnv(t)
+	text := "data-dir: " + t.TempDir() + "\nbackup: /b\nrestore-if-empty: true\ns3-timeout: 30\n"
+	cfg := mustReadServerFlags(t, "--config-file", writeFile(t, "f", text))
+	if got := *settings.MisreadOf(&cfg); len(got) != 1 {
+		t.Errorf("got %q for the finding, want s3-timeout", got)
+	}
+
+	if _, err, _ := rewrite(t, text, true); err == nil || !strings.Contains(err.Error(), "s3-timeout") {
+		t.Errorf("a change of the file: got %v, want a refusal that names s3-timeout", err)
+	}
+}
+
 // TestFilesThatAreReadWhole has files that look like the misread ones, and are right.
 func TestFilesThatAreReadWhole(t *testing.T) {
 	cleanEnv(t)

@@ -146,7 +146,8 @@ const minQuota = 1 << 20
 // nor a new key of etcd's stops it. A misread setting is also an error if a command has edited the file.
 func (r *Reader) checkReadWhole(all []Setting, isEdited bool) error {
 	misread := settings.MisreadOf(&r.Config)
-	if len(*misread) > 0 && (isEdited || !mayHaveData(r.Config)) {
+	isNew := !mayHaveData(r.Config) && !r.Config.RestoreIfEmpty // the data of that member is in its backup
+	if len(*misread) > 0 && (isEdited || isNew) {
 		return fmt.Errorf("%s would be misread: %s", cmp.Or(r.ConfigFile, "the settings"), strings.Join(*misread, "; "))
 	}
 
