@@ -142,6 +142,7 @@ func (d *Document) values(noteMisread func(string)) (map[string]yaml.Node, error
 		return values, err
 	}
 
+	plain := func(v *yaml.Node) string { return ValueText(v, new(cli.BoolFlag)) } // yes and true are one value
 	for _, name := range slices.Sorted(maps.Keys(etcdSections)) {
 		s, mapping := etcdSections[name], values[name]
 		delete(values, name)
@@ -156,7 +157,7 @@ func (d *Document) values(noteMisread func(string)) (map[string]yaml.Node, error
 			isBlank := len(v.Content) == 0 && (v.Value == "" || v.Value == "false")
 			switch {
 			case flag != "" && hasValue(&v):
-				if other := values[flag]; hasValue(&other) && ValueText(&other, nil) != ValueText(&v, nil) {
+				if other := values[flag]; hasValue(&other) && !slices.Contains([]string{"", plain(&v)}, plain(&other)) {
 					noteMisread(flag + " is set twice, and the value in " + name + " is used: remove one")
 				}
 				values[flag] = v

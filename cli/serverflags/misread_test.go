@@ -107,6 +107,9 @@ func TestFilesThatAreReadWhole(t *testing.T) {
 		{"client-transport-security: &tls {cert-file: /c}\npeer-transport-security: *tls\n", "peer-cert-file", "/c"},
 		{"client-transport-security: &t {key-file: /k}\npeer-transport-security: {<<: *t}\n", "peer-key-file", "/k"},
 		{"auto-tls: true\nclient-transport-security: {auto-tls: true}\n", "auto-tls", "true"},
+		{"auto-tls: yes\nclient-transport-security: {auto-tls: true}\n", "auto-tls", "true"},
+		{"cert-file: ''\nclient-transport-security: {cert-file: /c}\n", "cert-file", "/c"},
+		{"peer-transport-security: {allowed-cn: '', allowed-cns: [a]}\n", "peer-cert-allowed-cn", "a"},
 		{"name: &n a\ndata-dir: *n\n", "data-dir", "a"},
 		{"<<: {data-dir: /d}\n", "data-dir", "/d"},
 	} {
