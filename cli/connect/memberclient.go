@@ -54,15 +54,16 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 		return []string{"LIMPET_" + n, "ETCDCTL_" + n}
 	}
 	return []cli.Flag{
-		&cli.StringFlag{Name: "endpoints", Usage: "comma-separated client URLs; an installed member's replaces the default",
-			Value: "127.0.0.1:2379", EnvVars: ctl("endpoints")},
+		&cli.StringFlag{Name: "endpoints", Value: "127.0.0.1:2379", EnvVars: ctl("endpoints"),
+			Usage: "comma-separated client URLs; an installed member's replaces the default"},
 		&cli.StringFlag{Name: "cacert", Usage: "PEM file with the CA certificates that verify the members",
 			EnvVars: ctl("cacert")},
 		&cli.StringFlag{Name: "cert", Usage: "PEM file with the client certificate", EnvVars: ctl("cert")},
 		&cli.StringFlag{Name: "key", Usage: "key of --cert", EnvVars: ctl("key")},
 		&cli.StringFlag{Name: "user", EnvVars: ctl("user"),
 			Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see its value"},
-		&cli.StringFlag{Name: "data-dir", Usage: "use this data directory's member, and TLS certificates from its token"},
+		&cli.StringFlag{Name: "data-dir",
+			Usage: "use this data directory's member, and TLS certificates from its token"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer", Value: timeout},
 	}
 }

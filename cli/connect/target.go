@@ -141,4 +141,3 @@ func DataDir(c *cli.Context) (string, error) {
 	}
 	return m.Config.DataDir, nil
 }
-
