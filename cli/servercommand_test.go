@@ -14,13 +14,11 @@ func TestServerHelp(t *testing.T) {
 	}
 }
 
-// TestStrayVariables needs the whole program, since the variables of its other commands are not stray.
 func TestStrayVariables(t *testing.T) {
 	cleanEnv(t)
 	for name, text := range map[string]string{
 		"ETCD_NAME": "x", "LIMPET_DATA_DIR": "x", "LIMPET_LOG_LEVEL": "info", // flags
 		"ETCD_VERSION": "3.5.0", "ETCD_UNSUPPORTED_ARCH": "arm", // tolerated
-		"LIMPET_ENDPOINTS": "a:1", "LIMPET_CACERT": "x", "LIMPET_USER": "root:secret", "LIMPET_TO_USER": "x", // of other commands
 		"ETCD_PORT": "tcp://10.0.0.1:2379", "LIMPET_NAM": "x", "ETCD_": "x", "ETCD_ROOT_PASSWORD": "secret", // stray
 		"ETCDCTL_API": "3", "MY_ETCD_NAME": "x", "LIMPETS": "x", // variables of other programs
 	} {

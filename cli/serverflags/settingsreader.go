@@ -224,12 +224,11 @@ func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
 	}
 
 	// Kubernetes sets variables with these prefixes for a Service with such a name, so only a near miss is a warning.
-	elsewhere := declaredVariables(c.App.Commands)
 	for _, entry := range slices.Sorted(slices.Values(os.Environ())) {
 		name, _, _ := strings.Cut(entry, "=")
 		prefix, flag, hasPrefix := strings.Cut(name, "_")
 		isForeign := !hasPrefix || (prefix != "ETCD" && prefix != "LIMPET")
-		if isForeign || known[name] || slices.Contains(elsewhere, name) {
+		if isForeign || known[name] {
 			continue
 		}
 		var names []string
@@ -246,18 +245,6 @@ func (r *Reader) readVariables(c *cli.Context, flags []cli.Flag) error {
 		}
 	}
 	return nil
-}
-
-// declaredVariables returns the variables of all flags of commands and their subcommands.
-func declaredVariables(commands []*cli.Command) []string {
-	var names []string
-	for _, c := range commands {
-		for _, f := range c.Flags {
-			names = append(names, cmdline.UnwrapFlag(f).(cli.DocGenerationFlag).GetEnvVars()...)
-		}
-		names = append(names, declaredVariables(c.Subcommands)...)
-	}
-	return names
 }
 
 // readFile sets all flags from a configuration file.
