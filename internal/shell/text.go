@@ -3,7 +3,6 @@ package shell
 import (
 	"bytes"
 	"fmt"
-	"regexp"
 	"unicode"
 	"unicode/utf8"
 )
@@ -15,16 +14,25 @@ func IsText(value []byte) bool {
 	return utf8.Valid(value) && !bytes.ContainsFunc(value, isBinary)
 }
 
-// obeyed matches what a terminal would obey: the control characters except tab and line feed, and Unicode's
-// Bidi_Control, which reorders text.
-var obeyed = regexp.MustCompile("[\x00-\x08\x0b-\x1f\x7f-\u009f\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069]")
-
 // Filter replaces the characters that a terminal would obey, and bytes that are not UTF-8. Names and messages of other
 // machines may have them.
-func Filter(text string) string { return obeyed.ReplaceAllString(string([]rune(text)), "\ufffd") }
+func Filter(text string) string { return replaceObeyed(text, func(rune) string { return "\ufffd" }) }
 
 // Escape is like Filter, but writes those characters as in JSON, so that the reader can tell them apart.
 func Escape(text string) string {
-	escape := func(char string) string { return fmt.Sprintf(`\u%04x`, []rune(char)[0]) }
-	return obeyed.ReplaceAllStringFunc(string([]rune(text)), escape)
+	return replaceObeyed(text, func(r rune) string { return fmt.Sprintf(`\u%04x`, r) })
+}
+
+// replaceObeyed replaces the control characters except tab and line feed, and those that reorder text.
+func replaceObeyed(text string, replace func(rune) string) string {
+	out := make([]byte, 0, len(text))
+	for _, r := range text {
+		isObeyed := unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
+		if isObeyed && r != '\n' && r != '\t' {
+			out = append(out, replace(r)...)
+			continue
+		}
+		out = utf8.AppendRune(out, r)
+	}
+	return string(out)
 }

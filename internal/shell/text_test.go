@@ -5,11 +5,11 @@ import (
 	"unicode"
 )
 
-// TestObeyedCharacters compares the pattern with Unicode's tables.
+// TestObeyedCharacters compares Filter with Unicode's tables.
 func TestObeyedCharacters(t *testing.T) {
 	for r := range rune(0x3000) {
 		want := unicode.In(r, unicode.Cc, unicode.Bidi_Control) && r != '\n' && r != '\t'
-		if got := obeyed.MatchString(string(r)); got != want {
+		if got := Filter(string(r)) != string(r); got != want {
 			t.Errorf("%U: got %v, want %v", r, got, want)
 		}
 	}
