@@ -63,6 +63,8 @@ func TestAdaptFlags(t *testing.T) {
 		{what: "forming", want: "auto-tls=true",
 			old: "auto-tls=true join=a discover=true bootstrap-expect=3 initial-cluster=x initial-cluster-state=existing " +
 				"discovery-srv=x expect-witness=true witness-address=w force-new-cluster=true"},
+		{what: "misread", want: "backup-interval=10ms cors= snapshot-retention=0",
+			old: "corrupt-check-time=3.6µs host-whitelist=, backup-interval=10ms cors= snapshot-retention=0"},
 		{what: "given now", old: "given=1 ui=false", want: "ui=false"},
 		{what: "another host name", name: "kitchen", want: "name=kitchen"},
 		{what: "another board", name: "kitchen", other: true, want: "ui=false",
