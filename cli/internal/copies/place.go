@@ -71,18 +71,12 @@ func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
 // snapshotPlace returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
 // if none names one. The command line wins over the environment, which may have been made for the service.
 func snapshotPlace(c *cli.Context) (backup.Place, error) {
-	bucket, dir := c.String("s3-bucket") != "", c.String("dir") != ""
-	switch {
-	case cmdline.IsOnCommandLine(c, "dir") == cmdline.IsOnCommandLine(c, "s3-bucket"):
-		other := c.Command.Name == saveName || c.Command.Name == restoreName // for these, --data-dir does not only name the folder of snapshots
-		if cmdline.IsOnCommandLine(c, "data-dir") && !cmdline.IsOnCommandLine(c, "dir") && !other {
-			bucket, dir = false, false
-		}
-	case cmdline.IsOnCommandLine(c, "dir"):
-		bucket = false
-	default:
-		dir = false
-	}
+	// For save and restore, --data-dir does not only name the folder of snapshots.
+	isByDataDir := cmdline.IsOnCommandLine(c, "data-dir") && c.Command.Name != saveName && c.Command.Name != restoreName
+	isTyped := isByDataDir || cmdline.IsOnCommandLine(c, "place") || cmdline.IsOnCommandLine(c, "s3-bucket")
+	counts := func(flag string) bool { return c.String(flag) != "" && cmdline.IsOnCommandLine(c, flag) == isTyped }
+	bucket, dir := counts("s3-bucket"), counts("place")
+
 	switch {
 	case bucket && dir:
 		return nil, errors.New("--place and --s3-bucket cannot be combined; give one")
