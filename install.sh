@@ -1126,7 +1126,9 @@ main() {
 	[ "$(fact installer)" = 1 ] || eval "hand_over $ARGUMENTS"
 	check_dropped_variables
 	# These are no settings of this script, and would lead limpet to another member, cluster or k3s.
-	unset_variables 'ETCD(CTL)?_[A-Z0-9_]*|K3S_CONFIG_FILE|LIMPET_(CONFIG_FILE|ENDPOINTS)'
+	unset_variables 'ETCD(CTL)?_[A-Z0-9_]*|LIMPET_(CONFIG_FILE|ENDPOINTS)'
+	# Until k3s is installed, only this variable tells where it will read its settings: k3s's installer stores it.
+	if [ -z "$WITH_K3S" ] || command -v k3s >/dev/null 2>&1; then unset K3S_CONFIG_FILE; fi
 	if [ -n "$WITNESS" ]; then
 		install_witness "$@"
 		return 0

@@ -158,6 +158,17 @@ func TestDecoy(t *testing.T) {
 	})
 }
 
+// TestK3sConfigFileBeforeK3s has a variable that is no decoy: k3s's installer will store it, and k3s would start on
+// SQLite if limpet's settings were elsewhere.
+func TestK3sConfigFileBeforeK3s(t *testing.T) {
+	t.Parallel()
+	m, from := newMachineAndMirror(t)
+	m.Must("echo 'node-name: a' >/srv/k3s.yaml")
+
+	m.Install(from, "--k3s", "K3S_CONFIG_FILE=/srv/k3s.yaml").MustSucceed()
+	m.Must("grep datastore-endpoint /srv/k3s.yaml.d/limpet.yaml && test ! -e /etc/rancher/k3s/config.yaml.d")
+}
+
 // TestDecoyWithOpenRC has a service manager that starts the member as a child of the caller's shell.
 func TestDecoyWithOpenRC(t *testing.T) {
 	t.Parallel()
