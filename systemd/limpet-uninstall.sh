@@ -248,6 +248,10 @@ erase_member() {
 	elif [ -L "$data" ] && [ -z "$(ls -A "$data/" 2>&1)" ]; then
 		chown root:root "$data" # the next installation gives it to its own user
 	fi
+	kept=$(find "$data/" -mindepth 1 -maxdepth 1 ! -name snapshots ! -name lost+found ! -name wal 2>/dev/null)
+	if [ -n "$kept" ] && [ ! -e "$data/limpet.json" ]; then
+		warn "move your files out of $data before you install $name there again: it may not start beside them"
+	fi
 }
 
 # erase_settings removes the files that limpet puts beside the settings only from the service's own directory. In any

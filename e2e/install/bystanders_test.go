@@ -53,8 +53,8 @@ func TestBystanders(t *testing.T) {
 
 	m.Must(ownTools + "own /srv/data/limpet.db.bak /srv/data/.hidden /srv/data/raft.copy/notes")
 	m.keepsFiles(func() {
-		said := m.Must(uninstall + " --force --delete-snapshots")
-		checkSays(t, said, "recovery-key", "mine.conf", "limpet.db.bak")
+		said := m.Must(uninstall + " --force --delete-snapshots 2>&1")
+		checkSays(t, said, "recovery-key", "mine.conf", "limpet.db.bak", "move your files out of /srv/data")
 		m.Must("test ! -e /etc/limpet/token -a ! -e /etc/limpet/config.yaml -a ! -e /srv/data/limpet.db")
 		m.Must("! ls /srv/data/snapshots/on-demand-* && ! ls -d /srv/wal/raft-*/")
 	})
