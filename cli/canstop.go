@@ -1,13 +1,12 @@
 package cli
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/canstop"
 	"limpet/cli/internal/change"
@@ -42,10 +41,10 @@ func memberVerdict(c *cli.Context) (canstop.Verdict, error) {
 		return canstop.Verdict{}, err
 	}
 
-	// A stopped member may stop. A directory without one says nothing about the member that this machine has.
+	// A variable may name the directory of an etcd, or the one to which install.sh is about to move the member.
 	_, err = os.Stat(filepath.Join(dir, "limpet.json"))
-	if node, _ := change.FindNode(); errors.Is(err, os.ErrNotExist) && node != nil && node.Config.DataDir != dir {
-		return canstop.Verdict{}, fmt.Errorf("found no member in %s; this machine's is in %s", dir, node.Config.DataDir)
+	if node, _ := change.FindNode(); node != nil && os.IsNotExist(err) && !cmdline.IsOnCommandLine(c, "data-dir") {
+		dir = node.Config.DataDir
 	}
 
 	return change.CanStop(c.Context, dir, func(r *cluster.Report) canstop.Votes {

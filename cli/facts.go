@@ -44,10 +44,6 @@ func stopRefusal(c *cli.Context, role string, flags []string) (any, error) {
 		return witnesscli.StopRefusal(c, role, flags)
 	}
 	flags = append([]string{"--ignore-k3s"}, flags...) // the callers restart only limpet, which k3s survives
-	// The installed member is asked. LIMPET_DATA_DIR may name the directory to which install.sh is about to move it.
-	if node, _ := change.FindNode(); node != nil { // memberVerdict returns the error
-		flags = append([]string{"--data-dir", node.Config.DataDir}, flags...)
-	}
 	return canstop.Refusal(program.WithFlags(c, memberCanStopCommand(), flags, memberVerdict))
 }
 

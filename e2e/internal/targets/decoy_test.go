@@ -148,7 +148,8 @@ func TestGuardsAskTheInstalledMember(t *testing.T) {
 	for _, variable := range []string{"LIMPET_DATA_DIR=", "ETCD_DATA_DIR="} {
 		sh := newShell(t, s.installed(), variable+elsewhere)
 		wantText(t, sh.works("facts", "stop-refusal", "member"), "the cluster would stop")
-		sh.refuses("found no member in "+elsewhere, "member", "can-stop")
+		sh.refuses("the cluster would stop", "member", "can-stop")
+		wantText(t, sh.works("member", "can-stop", "--data-dir", elsewhere), "no running member answers in "+elsewhere)
 	}
 
 	wantText(t, newShell(t, s.members[2].installed()).works("member", "can-stop"), "it can stop")
