@@ -146,7 +146,7 @@ func isWithin(path, dir string) bool { return strings.HasPrefix(path+"/", filepa
 // checkMove decides whether the data moves.
 func (c *Change) checkMove(ctx context.Context, o Options) error {
 	from, to := c.old.DataDir, c.next.DataDir
-	if from == "" || from == to || IsSameFile(from, to) {
+	if from == "" || from == to || fileutil.IsSameFile(from, to) {
 		return nil
 	}
 	sourceErr := datadir.Inspect(from)

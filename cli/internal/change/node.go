@@ -53,14 +53,11 @@ func FindNode() (*Node, error) {
 // FindNodeIn returns the installed member if dir is its data directory, and otherwise nil.
 func FindNodeIn(dir string) *Node {
 	n, _ := FindNode() // the caller can do without it
-	if n == nil || !IsSameFile(n.Config.DataDir, dir) {
+	if n == nil || !fileutil.IsSameFile(n.Config.DataDir, dir) {
 		return nil
 	}
 	return n
 }
-
-// IsSameFile reports whether two paths lead to the same file or directory, which must exist.
-func IsSameFile(a, b string) bool { return fileutil.IsSameFile(a, b) }
 
 // Node returns the member whose settings change. Its Config has the old ones, as far as they are valid.
 func (c *Change) Node() *Node { return &Node{Config: c.old, Service: c.Service} }

@@ -17,10 +17,10 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/cli/internal/change"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
+	"limpet/internal/fileutil"
 	"limpet/migrate"
 )
 
@@ -101,7 +101,7 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 	if err := setup.CheckWritable(file, c.Bool("force")); err != nil {
 		return "", err
 	}
-	if change.IsSameFile(file, c.String("snapshot")) {
+	if fileutil.IsSameFile(file, c.String("snapshot")) {
 		return "", fmt.Errorf("%s is also the snapshot to read: give another FILE", file)
 	}
 	return file, nil

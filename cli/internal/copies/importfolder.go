@@ -8,7 +8,6 @@ import (
 	"slices"
 	"syscall"
 
-	"limpet/cli/internal/change"
 	"limpet/internal/fileutil"
 	"limpet/internal/point"
 	"limpet/safefile"
@@ -165,8 +164,8 @@ func (folder *importFolder) contains(file string) bool {
 		return false
 	}
 
-	for at != filepath.Dir(at) && !change.IsSameFile(at, folder.path) {
+	for at != filepath.Dir(at) && !fileutil.IsSameFile(at, folder.path) {
 		at = filepath.Dir(at)
 	}
-	return change.IsSameFile(at, folder.path)
+	return fileutil.IsSameFile(at, folder.path)
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/change"
+	"limpet/internal/fileutil"
 )
 
 // findNodeToRepair returns the installed member if limpet recover or limpet check --salvage is to stop and start it.
@@ -17,7 +18,7 @@ func findNodeToRepair(c *cli.Context) *change.Node {
 		return node
 	}
 
-	isOwn := change.IsSameFile(node.Config.DataDir, c.String("data-dir"))
+	isOwn := fileutil.IsSameFile(node.Config.DataDir, c.String("data-dir"))
 	if isOwn && node.Service.IsRunning(c.Context) {
 		return node
 	}

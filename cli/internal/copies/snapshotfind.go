@@ -15,10 +15,10 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/internal/change"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/encryption"
+	"limpet/internal/fileutil"
 	"limpet/internal/site"
 	"limpet/server"
 	"limpet/server/datadir"
@@ -172,7 +172,7 @@ func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[
 	installed, _ := backupplace.InstalledConfig() // without it or its identity, there is no proof
 	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
 	own, _ := datadir.ReadIdentity(dataDir)
-	isOwnFolder := change.IsSameFile(from.String(), filepath.Join(dataDir, server.SnapshotsName))
+	isOwnFolder := fileutil.IsSameFile(from.String(), filepath.Join(dataDir, server.SnapshotsName))
 	needsProof := c.Command.Name == restoreName && !isOwnFolder
 
 	newest := map[string]string{} // by cluster

@@ -20,6 +20,7 @@ import (
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
+	"limpet/internal/fileutil"
 	"limpet/internal/shell"
 	"limpet/server"
 )
@@ -206,5 +207,5 @@ func isCopy(c *cli.Context, dir string) bool {
 		return false
 	}
 	node, _ := change.FindNode() // without readable settings, the directory may be the member's
-	return node != nil && !change.IsSameFile(node.Config.DataDir, dir)
+	return node != nil && !fileutil.IsSameFile(node.Config.DataDir, dir)
 }

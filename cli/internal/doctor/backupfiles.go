@@ -11,6 +11,7 @@ import (
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/k3s"
+	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 )
 
@@ -19,7 +20,7 @@ func (e *examination) checkBackupFiles() {
 	tokenFile, remembered := k3s.Installed().TokenFile(), e.report.Backup
 	_, err := os.Stat(tokenFile)
 	content, _ := os.ReadFile(tokenFile) // if that fails, it opens no data
-	isToken := func(path string) bool { return change.IsSameFile(path, tokenFile) }
+	isToken := func(path string) bool { return fileutil.IsSameFile(path, tokenFile) }
 	// Other boards have the data, or the user is already warned that nothing has it. A rehearsal needs no backup.
 	needsNoToken := slices.ContainsFunc(e.findings, func(f finding.Finding) bool {
 		isCovered := len(e.report.Members) > 1 || f.Level == finding.Warning
