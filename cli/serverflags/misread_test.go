@@ -42,7 +42,6 @@ var misreadFiles = []struct{ text, flag, want string }{
 	{"socket-options: &m {reuse-port: true}\nclient-crl-file: *m\n", "client-crl-file", ""},
 	{"peer-transport-security: {allowed_cn: [a]}\n", "peer-cert-allowed-cn", ""},
 	{"client-cert-auth: true\nclient-transport-security: {client-cert-auth: false}\n", "client-cert-auth", "false"},
-	{"listen-metrics-urls: http://me:hush@0.0.0.0:2381\n", "listen-metrics-urls", "http://me:hush@0.0.0.0:2381"},
 }
 
 func valueOf(cfg server.Config, flag string) string { return settings.FlagsOf(&cfg).Find(flag).Text() }
@@ -225,7 +224,6 @@ func TestSameTextsInAllSources(t *testing.T) {
 		"quota-backend-bytes": {"4GB": "4000000000", "1.5 GiB": "1610612736", "1,5GB": refused, "4GB 2GB": refused},
 		"backup":              {"s3://a/x,y": "s3://a/x,y", "s3://a/x,s3://b/y": refused, "/a s3://b": refused},
 		"host-whitelist":      {"a, b,": "a,b", `","`: refused},
-		"listen-client-urls":  {"http://u:p@0.0.0.0:1": refused},
 	} {
 		for inFile, want := range texts {
 			text := strings.Trim(inFile, `"`)

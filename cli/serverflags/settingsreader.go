@@ -15,7 +15,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/cmdline"
-	"limpet/cli/internal/lazy"
 	"limpet/internal/member/settings"
 	"limpet/server"
 )
@@ -123,9 +122,6 @@ func (r *Reader) buildConfig(c *cli.Context, all []Setting) error {
 	return resolvePlaces(&r.Config)
 }
 
-// userInURL matches an HTTP URL with a user. The name of a Unix socket may have an @.
-var userInURL = lazy.Regexp(`https?://[^,]*@`)
-
 // noteMisreadText notes a valid text for f that does not have the effect that its author expects.
 func (r *Reader) noteMisreadText(f settings.Flag, text string) {
 	switch list, isList := f.Value.(*[]string); {
@@ -133,8 +129,6 @@ func (r *Reader) noteMisreadText(f settings.Flag, text string) {
 		r.noteMisread(f.Name + " has only commas or spaces, so it is ignored: give its items, or remove it")
 	case f.Is(settings.Path) && strings.LastIndex(text, "s3://") > 0:
 		r.noteMisread(f.Name + " has several destinations, which are read as one name: give one")
-	case strings.HasPrefix(f.Name, "listen-") && userInURL().MatchString(text):
-		r.noteMisread(f.Name + " has a URL with a user or a password, which protect nothing: remove them")
 	}
 }
 
