@@ -117,9 +117,9 @@ const giveSnapshots = `chown -h "$2" "$1" && ls -A "$1" | grep -x` + ownNames + 
 	while read -r name; do chown -h "$2" "$1/$name" || exit; done`
 
 // giveFolder is a script that lets the group $2 write to the folder $1, unless that has other things than backups and
-// snapshots. $3 is the user who gets the folder, or empty.
-const giveFolder = `names=$(ls -A "$1") && ! printf %s "$names" | grep -qvx -e 'lost\+found'` + ownNames + `&&
-	chown "$3:$2" "$1" && { [ -n "$3" ] || chmod g+rwx "$1"; }`
+// snapshots, or a desktop's trash. $3 is the user who gets the folder, or empty.
+const giveFolder = `names=$(ls -A "$1") && ! printf %s "$names" | grep -qvx -e 'lost\+found|\.Trash-[0-9]+'` +
+	ownNames + `&& chown "$3:$2" "$1" && { [ -n "$3" ] || chmod g+rwx "$1"; }`
 
 // otherUserError says how the service's user gets the ID with which the other nodes write to dir. If this machine has
 // given that ID away, all nodes must change to another one.
