@@ -62,8 +62,7 @@ func ClientFlags(timeout time.Duration) []cli.Flag {
 		&cli.StringFlag{Name: "key", Usage: "key of --cert", EnvVars: ctl("key")},
 		&cli.StringFlag{Name: "user", EnvVars: ctl("user"),
 			Usage: "USER:PASSWORD; the variable LIMPET_USER is safer, since other users cannot see its value"},
-		&cli.StringFlag{Name: "data-dir",
-			Usage: "use this data directory's member, and TLS certificates from its token"},
+		&cli.StringFlag{Name: "data-dir", Usage: "use the member in this directory, and certificates from its token"},
 		&cli.DurationFlag{Name: "timeout", Usage: "how long to wait for an answer", Value: timeout},
 	}
 }
