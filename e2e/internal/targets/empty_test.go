@@ -10,7 +10,7 @@ import (
 // setting that it does not have. An entry is a flag of any command, a command and a flag, or a beginning with *.
 var meansNone = []string{
 	"--cacert", "--cert", "--key", "--user", "--to", "--to-*", "--token*", "--unset", "--peer-*",
-	"--recovery-key-file", "--datastore-*",
+	"--recovery-key-file", "--datastore-*", "--replace", "--replaces",
 	"--s3-access-key", "--s3-secret-key*", "--s3-session-token", "--s3-credentials-file", "--s3-endpoint*",
 	"--s3-folder", "--s3-region", "--s3-bucket-lookup-type", "--backup-*", "--name", "--cluster-name", "--owner",
 	"--wal-dir", "--temp-dir", "--initial-*", "--out", "--format", "--since", "--cn", "--san", "--certs",
