@@ -63,8 +63,9 @@ const installedPaths = "/etc /home /opt /root /srv /usr /var/lib /var/log /var/s
 func (m *Machine) fileDetails() string {
 	m.t.Helper()
 	return m.Must("find " + installedPaths + ` \( -path /var/log/journal -o -path '/tmp/systemd-private-*' -o -path '/tmp/namespace-*' \) -prune` +
-		` -o -path '/var/lib/limpet*/events.json*' -prune` +
-		` -o \( -type d -o -path '/var/lib/limpet*' \) -printf '%p %M %u:%g\n' -o -printf '%p %M %u:%g %s %T@ %l\n' 2>/dev/null | sort; true`)
+		` -o \( -path '/var/lib/limpet*/events.json*' -o -path '/srv/limpet/events.json*' \) -prune` +
+		` -o \( -type d -o -path '/var/lib/limpet*' -o -path '/srv/limpet/*' \) -printf '%p %M %u:%g\n'` +
+		` -o -printf '%p %M %u:%g %s %T@ %l\n' 2>/dev/null | sort; true`)
 }
 
 // fileNames lists the names of the same files.
