@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,14 +27,21 @@ type invalidStart struct {
 	setup func(*exec.Cmd)
 }
 
-// validFlags returns the arguments of a start that works, followed by more.
+// validFlags returns the arguments of a start that works, followed by more. A flag in more replaces that of the
+// same name, since a repeated list causes a warning.
 func validFlags(t *testing.T, dir string, more ...string) []string {
 	client, peer := "http://"+proc.FreeAddr(t), "http://"+proc.FreeAddr(t)
-	return append([]string{
+	flags := []string{
 		"--name=m1", "--data-dir=" + filepath.Join(dir, "data"),
 		"--listen-client-urls=" + client, "--advertise-client-urls=" + client,
 		"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=m1=" + peer,
-	}, more...)
+	}
+
+	for _, flag := range more {
+		name, _, _ := strings.Cut(flag, "=")
+		flags = slices.DeleteFunc(flags, func(other string) bool { return strings.HasPrefix(other, name+"=") })
+	}
+	return append(flags, more...)
 }
 
 func withFlags(more ...string) func(*testing.T, string) []string {
