@@ -88,8 +88,8 @@ func memberLeave(ctx context.Context, c *cli.Context, client *clientv3.Client) e
 		return err
 	}
 
-	// A profile often has a variable with all members, or with another cluster. Its first URL is no order to remove
-	// another member than this machine's.
+	// A profile often has a variable with all members, or with another cluster. So its first URL counts only
+	// if it leads to this machine's member.
 	isNamed := cmdline.IsOnCommandLine(c, "endpoints") || len(cmdline.SplitList(os.Getenv("LIMPET_ENDPOINTS"))) == 1
 	if m, _ := connect.FindInstalledMember(); m != nil && !isNamed { // without a variable, NewClient returns the error
 		own, err := client.Status(ctx, m.Endpoint)

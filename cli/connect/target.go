@@ -66,7 +66,7 @@ func NewClient(c *cli.Context) (*Client, error) {
 		return nil, fmt.Errorf("no member answers in %s; start it, or name another one with --endpoints", dir)
 	}
 	needsNoInstalledTLS := mc.TLS != nil || !slices.ContainsFunc(mc.Endpoints, UsesTLS)
-	if isFound || given && needsNoInstalledTLS {
+	if isFound || (given && needsNoInstalledTLS) {
 		return mc, nil
 	}
 

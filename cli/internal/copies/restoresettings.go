@@ -122,7 +122,7 @@ func (m thisMachine) adaptFlags(s archive.Settings, replaces bool, isGiven func(
 	maps.DeleteFunc(f.values, func(flag, _ string) bool { return isGiven(flag) })
 	f.leaveOut("they belong to the old cluster", settings.FormsCluster.AppliesTo)
 	f.leaveOut("an earlier release has misread them", func(flag string) bool {
-		d, _ := time.ParseDuration(f.values[flag]) // 0 if it is no duration
+		d, _ := time.ParseDuration(f.values[flag]) // 0 if the value is not a duration
 		lacksUnit := d > 0 && d < time.Millisecond
 		isBlankList := f.values[flag] != "" && cmdline.SplitList(f.values[flag]) == nil
 		return lacksUnit || isBlankList

@@ -169,7 +169,7 @@ func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[
 		return err
 	}
 
-	installed, _ := backupplace.InstalledConfig() // without it or its identity, there is no proof
+	installed, _ := backupplace.InstalledConfig() // after an error, no cluster counts as replaced
 	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
 	own, _ := datadir.ReadIdentity(dataDir)
 	isOwnFolder := fileutil.IsSameFile(from.String(), filepath.Join(dataDir, server.SnapshotsName))
