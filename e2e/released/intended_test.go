@@ -20,9 +20,8 @@ var intendedDifferences = map[string]string{
 	"limpet snapshot restore --name": "the same",
 
 	// The key for a step of a script is "COMMIT SCRIPT: STEP", with the release that has the wrong result.
-	withAuthMark + " restores: seed":                "the restore left the member stopped, unlike v0.8.0",
-	withAuthMark + " restores: new address":         "a restored member listened only on 127.0.0.1",
-	withOriginalRevision + " restores: new address": "the same",
+	withAuthMark + " restores: seed":        "the restore left the member stopped, unlike v0.8.0",
+	withAuthMark + " restores: new address": "a restored member listened only on 127.0.0.1",
 
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 

@@ -30,8 +30,9 @@ type release struct {
 var lostSinceFirst string
 
 var releases = []release{
-	{commit: "1fc59cb1"}, {commit: "e73e65a4"}, {commit: "3171d162"}, {commit: "c7d293bd"}, {commit: "4de6dff0"},
-	{commit: "8f221bcd"}, {commit: "37384db3"}, {commit: "4c69d43"}, {commit: "babf9ea", lost: lostSinceFirst},
+	{commit: "0d2a7ff4"}, {commit: "1fc59cb1"}, {commit: "e73e65a4"}, {commit: "3171d162"}, {commit: "c7d293bd"},
+	{commit: "4de6dff0"}, {commit: "8f221bcd"}, {commit: "37384db3"}, {commit: "4c69d43"},
+	{commit: "babf9ea", lost: lostSinceFirst},
 }
 
 func main() {

@@ -22,8 +22,8 @@ const recordFile = "SIZE.txt"
 // The release budgetRelease may have at most budgetLines code lines. The record only shows this budget, so that
 // writing the record cannot raise it.
 const (
-	budgetRelease = "v0.10.0"
-	budgetLines   = 107_900
+	budgetRelease = "v0.11.0"
+	budgetLines   = 108_600
 )
 
 const recordHead = `# The size of limpet. make check fails above a figure, and make size writes this file.
