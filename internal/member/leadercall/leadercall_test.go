@@ -41,11 +41,16 @@ func TestWhenACallEnds(t *testing.T) {
 	}
 }
 
-func TestOnlyTheNewestTermIsGuarded(t *testing.T) {
+func TestEachTermIsGuardedByItself(t *testing.T) {
 	s := new(Set)
-	s.NoteGuarded(5)
-	s.NoteGuarded(3) // from a deposed leader
-	for term, want := range map[uint64]bool{4: false, 5: true, 6: false} {
+	for _, term := range []uint64{5, 7, 8, 9, 3, 10 + TermSlots, 10} { // 3 and 10 are from deposed leaders
+		s.NoteGuarded(term)
+	}
+
+	for term, want := range map[uint64]bool{
+		3: true, 5: true, 7: true, 8: true, 9: true, 10 + TermSlots: true,
+		4: false, 6: false, 10: false, 11: false, 5 + TermSlots: false,
+	} {
 		if got := s.IsGuarded(term); got != want {
 			t.Errorf("term %d: got %t, want %t", term, got, want)
 		}

@@ -57,21 +57,27 @@ func TestFailoverIsAPause(t *testing.T) {
 		s.cutOff.Store(s.follower)
 		s.network.Outage(s.follower.host, 5000*ms)
 	}
+	pauseAndPowerCut := func(s *failoverStory) {
+		s.pauseFollowersCard()
+		powerCut(s)
+	}
 
 	all := []failover{
 		{"the leader loses power", three, 16 * ms, 0, powerCut, 1500 * ms},
 		{"a follower loses its link", three, 16 * ms, 0, followerOutage, anyTime},
+		{"a card pauses during three terms", "five", 16 * ms, 0, (*failoverStory).handOverDuringPause, anyTime},
 		{"a very far leader loses power", three, 400 * ms, 0, powerCut, 4500 * ms},
 		{"a far leader loses power", three, 200 * ms, 0, powerCut, 3000 * ms},
 		{"the leader is killed", three, 16 * ms, 0, kill, 500 * ms},
 		{"the leader loses its link", three, 16 * ms, 0, leaderOutage, anyTime},
 		{"all restart in turn", three, 16 * ms, 0, (*failoverStory).restartInTurn, anyTime},
 		{"one of five loses power", "five", 16 * ms, 0, powerCut, anyTime},
+		{"a card pauses while the leader loses power", "five", 16 * ms, 0, pauseAndPowerCut, anyTime},
 		{"a leader beside a witness loses power", withWitness, 16 * ms, 0, powerCut, anyTime},
 		{"a leader on slow cards loses power", three, 16 * ms, 200 * ms, powerCut, anyTime},
 		{"a leader on slow cards loses its link", three, 16 * ms, 200 * ms, leaderOutage, anyTime},
 	}
-	for _, f := range all[:testtime.Size(3, len(all))] {
+	for _, f := range all[:testtime.Size(4, len(all))] {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
 			sim.Run(t, f.tell)
@@ -124,6 +130,25 @@ func (s *failoverStory) restartInTurn() {
 		s.awaitVoters()
 		s.loads[b] = s.startLoad(b)
 		time.Sleep(2 * time.Second)
+	}
+}
+
+// pauseFollowersCard keeps the follower's raft in its term, although the heartbeats of later leaders reach it.
+func (s *failoverStory) pauseFollowersCard() {
+	s.follower.host.PauseCard(4 * time.Second)
+	time.Sleep(100 * time.Millisecond) // so raft waits for the write of an entry
+}
+
+// handOverDuringPause lets three other members lead in turn, while the follower still calls the first leader in vain.
+func (s *failoverStory) handOverDuringPause() {
+	s.pauseFollowersCard()
+	s.network.Cut(s.follower.host, s.leader.host)
+
+	from := s.leader
+	for _, to := range without(without(s.memberBoards(), s.leader), s.follower) {
+		s.moveLeaderTo(from, to)
+		from = to
+		time.Sleep(100 * time.Millisecond)
 	}
 }
 
