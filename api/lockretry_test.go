@@ -20,6 +20,7 @@ type lockQueue struct {
 	network   *sim.Network
 	near, far *membertest.Member
 	farHost   *sim.Host
+	hosts     []*sim.Host // of all members
 	held      []byte
 }
 
@@ -30,7 +31,11 @@ func newLockQueue(t *testing.T, network *sim.Network, farLeads bool) *lockQueue 
 	far := slices.IndexFunc(members, func(m *membertest.Member) bool { return (m.ID() == leader) == farLeads })
 
 	q := &lockQueue{t: t, network: network, near: members[(far+1)%3], far: members[far]}
-	q.farHost = cfgs[far].Machine.(*sim.Host)
+	for _, cfg := range cfgs {
+		q.hosts = append(q.hosts, cfg.Machine.(*sim.Host))
+	}
+	q.farHost = q.hosts[far]
+
 	for id := range int64(3) {
 		grant(t, q.near, id+1)
 	}
