@@ -28,7 +28,8 @@ func TestLocks(t *testing.T) {
 		run  func(*lockScenario)
 	}{
 		{"in turn", locksInTurn}, {"leases", locksAndLeases}, {"bad calls", invalidLockCalls},
-		{"an election", elections}, {"recipes of clients", clientRecipes}, {"leader gone", lockOutlivesLeader},
+		{"an election", elections}, {"recipes of clients", clientRecipes}, {"repeated calls", repeatedCalls},
+		{"leader gone", lockOutlivesLeader}, // the last one, since it ends a member
 	} {
 		t.Run(scenario.name, func(t *testing.T) {
 			etcd, limpet := runOnBoth(t, clusters, scenario.run)
@@ -350,6 +351,40 @@ func elections(s *lockScenario) {
 	s.recordAnswer("third", third)
 	observe()
 	s.leader(1, "head")
+}
+
+// repeatedCalls records what an observer gets while the leader repeats its call. It records no revisions, since only
+// limpet takes one for such a call.
+func repeatedCalls(s *lockScenario) {
+	s.grant(0x91)
+	request := &v3electionpb.LeaderRequest{Name: []byte("again")}
+	seen, err := v3electionpb.NewElectionClient(s.member(3).Conn).Observe(s.context(), request)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+
+	for _, value := range []string{"one", "two", "one"} {
+		s.recordRepeated("a new value", s.campaign(1, "again", value, 0x91))
+		resp, err := seen.Recv()
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		s.record("observed: %s", resp.Kv.Value)
+
+		s.recordRepeated("the same value", s.campaign(2, "again", value, 0x91))
+		s.recordRepeated("a lock", s.lock(2, "again", 0x91))
+
+		kv := resp.Kv
+		leader := &v3electionpb.LeaderKey{Name: request.Name, Key: kv.Key, Rev: kv.CreateRevision, Lease: kv.Lease}
+		same := &v3electionpb.ProclaimRequest{Leader: leader, Value: kv.Value}
+		if _, err := v3electionpb.NewElectionClient(s.member(1).Conn).Proclaim(s.context(), same); err != nil {
+			s.t.Fatal(err)
+		}
+		if resp, err = seen.Recv(); err != nil {
+			s.t.Fatal(err)
+		}
+		s.record("observed after a proclamation of the same value: %s", resp.Kv.Value)
+	}
 }
 
 // clientRecipes mixes calls of the lock service with clients that implement locks themselves, under the same
