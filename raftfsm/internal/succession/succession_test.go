@@ -189,3 +189,25 @@ func TestStalls(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichStallsEndWithoutASuccessor(t *testing.T) {
+	const long = MaxDiskStall + ms
+	for name, c := range map[string]struct {
+		facts Progress
+		want  bool
+	}{
+		"a write hangs":               {Progress{Voters: 3, Watched: long, Write: long}, true},
+		"a batch hangs":               {Progress{Voters: 3, Watched: long, Apply: long}, true},
+		"the disk fails":              {Progress{Voters: 3, Watched: long, DiskFails: true}, true},
+		"one slow write after others": {Progress{Voters: 3, Watched: long, Write: MaxDiskStall}, false},
+		"it was elected while hung":   {Progress{Voters: 3, Watched: MaxDiskStall, Apply: long}, false},
+		"the other one is no quorum":  {Progress{Voters: 2, Watched: long, Write: long}, false},
+		"the followers stand still":   {Progress{Voters: 3, Watched: long, Serves: true, Commit: long}, false},
+	} {
+		c.facts.Election = time.Second
+		c.facts.HangTime = 250 * ms
+		if got := StallOf(c.facts); got.MustResign != c.want {
+			t.Errorf("%s: got %+v, want MustResign %t", name, got, c.want)
+		}
+	}
+}
