@@ -64,9 +64,9 @@ func (d *failingDisk) sync(f *os.File) error {
 }
 
 // TestNothingIsLostAfterAFailedSync checks that the log opens and has all acknowledged entries,
-// whichever writes fail and whenever the power is cut.
+// whichever writes and tests of the disk fail, and whenever the power is cut.
 func TestNothingIsLostAfterAFailedSync(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { writeToFailingDisk(t, seed) })
 	}
 }
@@ -120,6 +120,12 @@ func writeToFailingDisk(t *testing.T, seed uint64) {
 			sizes[e.Index] = len(e.Data)
 		case !disk.fails:
 			t.Fatalf("seed %d: entry %d was refused by a disk that works", seed, e.Index)
+		}
+		if r.IntN(2) == 0 {
+			disk.fails = r.IntN(2) == 0
+			if err := w.testDisk(); (err != nil) != disk.fails {
+				t.Fatalf("seed %d: the test of the disk gives %v; the disk fails: %t", seed, err, disk.fails)
+			}
 		}
 		disk.fails = false
 		if r.IntN(2) == 0 {

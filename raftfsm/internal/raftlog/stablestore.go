@@ -42,7 +42,7 @@ type stableStore struct {
 // Stable returns the store for raft's term and vote. When ctx ends, so does the wait for a disk that fails.
 func (l *Log) Stable(ctx context.Context, log *slog.Logger) raft.StableStore {
 	return &stableStore{
-		StableStore: l, ctx: ctx, log: log, diskError: &l.diskError, writeVote: l.meta.writeVote, timed: l.timed,
+		StableStore: l, ctx: ctx, log: log, diskError: l.diskError, writeVote: l.meta.writeVote, timed: l.timed,
 		beforeTerm: l.Hooks.BeforeTerm,
 	}
 }

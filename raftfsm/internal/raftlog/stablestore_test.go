@@ -32,7 +32,7 @@ func newStable(ctx context.Context, after int64) (*failingStore, *stableStore) {
 	under := &failingStore{InmemStore: raft.NewInmemStore()}
 	under.writesLeft.Store(after)
 	return under, &stableStore{
-		StableStore: under, ctx: ctx, log: slog.New(slog.DiscardHandler), diskError: new(diskError),
+		StableStore: under, ctx: ctx, log: slog.New(slog.DiscardHandler), diskError: newDiskError(),
 		timed: new(Log).timed,
 	}
 }
