@@ -55,12 +55,19 @@ func (d *Dir) OpenImage(ctx context.Context, mustCheck bool) (int64, io.ReadClos
 		close(size)
 		_ = pw.CloseWithError(err)
 	}()
-	n, ok := <-size
-	if !ok {
-		_, err := pr.Read(make([]byte, 1))
-		return 0, nil, err
+
+	select {
+	case n, ok := <-size:
+		if !ok {
+			_, err := pr.Read(make([]byte, 1))
+			return 0, nil, err
+		}
+		return n + sha256.Size, pr, nil
+	case <-ctx.Done():
+		// The flush may wait for the raft log until the store closes, and that waits for raft's shutdown.
+		_ = pr.Close()
+		return 0, nil, ctx.Err()
 	}
-	return n + sha256.Size, pr, nil
 }
 
 // imageFile is a file that receives the output of SendImage.

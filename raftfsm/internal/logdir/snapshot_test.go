@@ -1,12 +1,14 @@
 package logdir
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -163,6 +165,23 @@ func TestStartTakesNoTermFromBelowAnImage(t *testing.T) {
 	if got := d.Newest(); err != nil || got.Index != 0 || got.Image != 1 {
 		t.Errorf("got %+v, %v; want the manifest as it was", got, err)
 	}
+}
+
+// TestImageWaitsNoLongerThanItsCaller has a former leader that has applied fetched entries. Its flush waits for the
+// log, and raft's shutdown waits for OpenImage.
+func TestImageWaitsNoLongerThanItsCaller(t *testing.T) {
+	sim.Run(t, func(t *testing.T, _ *sim.Network) {
+		store := newStore(t)
+		store.SetLogged(0)
+		putAt(t, store, 1)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		d := &Dir{cfg: Config{Dir: sim.TempDir(t), Store: store}}
+		if _, _, err := d.OpenImage(ctx, false); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the error of the context", err)
+		}
+	})
 }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
