@@ -52,7 +52,7 @@ jobs:
       matrix:
         part: [aged, backup, board, board-three, board-witness, broken, broken-chaos, chaos, console, disaster,
           etcd-common, etcd-ctl, etcd-e2e, fuzz, hosts, install, k3s, kube, measurements, memory-128, memory-256,
-          memory-64, memory-keys, mutants, network, node, platforms, pods, race, release, released,
+          memory-64, memory-keys, mutants, network, node, pairs, platforms, pods, race, release, released,
           reproducible-32, reproducible-64, rotations, scenarios, side, sites, stories, unit]
     steps:
       - *checkout
@@ -71,6 +71,7 @@ jobs:
         target:
           - fuzz MINUTES=180
           - sweep SEED=${{ github.run_number }}
+          - pairs SEED=${{ github.run_number }}
           - mutants SEED=${{ github.run_number }}
           - chaos MINUTES=120 SEED=${{ github.run_number }}000
           - vuln

@@ -48,6 +48,20 @@
 // Clients on each board call 40 times a second while the leader or a link fails. No call may fail at a member that
 // keeps running (failover_test.go).
 //
+// # Pairs of faults
+//
+// Random stories seldom have two faults that both last. So TestPairs runs each ordered pair of the faults in
+// pairfaults_test.go, at each machine or link of three members, five, and two with a witness. If a pair leaves no
+// healthy majority, each of its faults ends in a case of its own. The seed chooses the times between these steps, the
+// speed of the healthy disks, and whether a member that is away comes to need the whole database.
+//
+// A case also fails unless each member of one healthy, connected majority writes and reads within a minute. The only
+// exceptions are limits that the manual states (pairlimits_test.go).
+//
+//	make pairs                             # all cases
+//	make pairs ONE_IN=20 SEED=2            # a part
+//	make pairs CASE=2w-cut@LF/hang RUNS=20 # by their names
+//
 // # An owner who errs
 //
 // These stories have a site with a token, a spare machine, and an owner who does things in any order: empty a data

@@ -34,6 +34,8 @@ func (s *story) isStatedReason(c call) bool {
 		return true
 	case strings.Contains(answer.Message(), "the disk of this member fails"):
 		return true
+	case errors.Is(c.err, rpctypes.ErrGRPCNoSpace):
+		return s.hasFullDisk
 	case errors.Is(c.err, rpctypes.ErrGRPCLeaderChanged):
 		return s.hasLogged(c.member, "adopted the database of the leader")
 	}

@@ -128,8 +128,12 @@ type lastingStory struct {
 	posts  atomic.Int64 // that the webhook has got
 }
 
+func newLastingStory(t *testing.T, network *sim.Network, sh shape, seed uint64) *lastingStory {
+	return &lastingStory{story: newStory(t, network, sh, seed), free: make(map[*board]*atomic.Int64)}
+}
+
 func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
-	s := &lastingStory{story: newStory(t, network, tr.shape, 1), free: make(map[*board]*atomic.Int64)}
+	s := newLastingStory(t, network, tr.shape, 1)
 	defer s.end()
 	s.serveWebhook()
 	if tr.shape == soleWithCopies {
@@ -148,10 +152,7 @@ func lastingTrouble(t *testing.T, network *sim.Network, tr trouble) {
 		if tr.hasLongLog {
 			b.member.MaxLogBytes = server.DefaultConfig().MaxLogBytes
 		}
-		free := s.freeBytes(b)
-		settings.HooksOf(b.member).SpaceOf = func(string) (fileutil.Space, error) {
-			return fileutil.Space{Total: diskBytes, Free: free.Load()}, nil
-		}
+		s.simulateSpace(b)
 	}
 	s.startBoards()
 	s.startLoad()
@@ -220,6 +221,14 @@ func (s *lastingStory) freeBytes(b *board) *atomic.Int64 {
 		s.free[b].Store(diskBytes)
 	}
 	return s.free[b]
+}
+
+// simulateSpace makes a new member see the free space of freeBytes.
+func (s *lastingStory) simulateSpace(b *board) {
+	free := s.freeBytes(b)
+	settings.HooksOf(b.member).SpaceOf = func(string) (fileutil.Space, error) {
+		return fileutil.Space{Total: diskBytes, Free: free.Load()}, nil
+	}
 }
 
 // failWrites makes all changes of the victim's files fail. A full disk can still remove files.

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	sweepSeed = flag.Uint64("sweep-seed", 1, "chooses the cases of -one-in, their delays and their disks")
-	oneIn     = flag.Uint64("one-in", 0, "run one in so many cases of the sweep; 0: a few")
+	sweepSeed = flag.Uint64("sweep-seed", 1, "chooses the cases of -one-in, their times and their disks")
+	oneIn     = flag.Uint64("one-in", 0, "run one in so many cases of the sweep and of the pairs; 0: a few")
 	onlyCases = flag.String("cases", "", "run only the cases of the sweep whose names match this regular expression")
 	// raft's timeouts are not seeded, and now and then votes are split several times in a row. So the strict limit is
 	// for make sweep, and not for a test that every change must pass.
