@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"limpet/internal/testbed/sim"
 	"limpet/internal/wait"
@@ -273,6 +274,39 @@ func TestMemberThatStaysAheadOfItsLogFlushes(t *testing.T) {
 		if durable, logged := slow.store.Durable(), slow.raft.LastIndex(); durable > logged {
 			t.Errorf("the database has index %d, the log ends at %d", durable, logged)
 		}
+	})
+}
+
+// TestNewLeaderThatHasFetchedSendsAnImage has a member that has applied an entry of its log, whose commit raft has
+// missed. raft learns of it only by a commit with the member that needs the image.
+func TestNewLeaderThatHasFetchedSendsAnImage(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		c := newCluster(t, network, 3, func(cfg *Config) { cfg.MaxLogBytes = 1 << 20 })
+		old, _ := c.leaderAndFollower()
+		next, lag := c.others(old)[0], c.others(old)[1]
+		lag.halt()
+		old.fillLog(30)
+		time.Sleep(time.Second)
+
+		next.host.SetDiskTime(shortTimeout / 5)
+		must(old.StartProposal(&pb.PutRequest{Key: []byte("k"), Value: []byte("fetched")}, make(resultChan, 1)))
+		time.Sleep(shortTimeout / 10)
+		c.isolate(old.id)
+		time.Sleep(shortTimeout)
+
+		fetched := new(raft.Log)
+		if err := next.logs.GetLog(next.raft.CommitIndex()+1, fetched); err != nil {
+			t.Fatal(err)
+		}
+		if err := next.fetcher.fsm.applyFetched([]*raft.Log{fetched}); err != nil {
+			t.Fatal(err)
+		}
+
+		lag.start()
+		time.Sleep(30 * time.Second)
+		lag.wantValue("k", "fetched")
+		lag.wantWriteSoon("new")
 	})
 }
 

@@ -32,7 +32,7 @@ type sharedFSM struct {
 	// turn is full while a side uses the fsm; it guards the fields below. It is not a mutex, since a simulated clock
 	// stands still while a goroutine waits for one.
 	turn       chan struct{}
-	ahead      []fetchedBatch // those that raft has not delivered yet, oldest first
+	ahead      []fetchedBatch // those that the log is not known to have, oldest first
 	aheadBytes int            // their size
 }
 
@@ -80,7 +80,20 @@ func (s *sharedFSM) nextPart(logs []*raft.Log) []*raft.Log {
 	return part
 }
 
-// confirmFetched lets the store flush the oldest fetched batch, whose last entry raft has delivered as l.
+// confirmLogged lets the store flush the fetched batches that the log has, although raft has not delivered them.
+func (s *sharedFSM) confirmLogged() {
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	for len(s.ahead) > 0 && s.fsm.haltErr == nil {
+		l := new(raft.Log)
+		if err := s.logs.GetLog(s.ahead[0].last, l); err != nil {
+			return // the batch waits for raft
+		}
+		s.confirmFetched(l)
+	}
+}
+
+// confirmFetched lets the store flush the oldest fetched batch, whose last entry the log has as l.
 func (s *sharedFSM) confirmFetched(l *raft.Log) {
 	if s.fsm.haltErr != nil {
 		return
