@@ -61,10 +61,7 @@ func (p *path) run(length time.Duration) (bytes int64, waits []time.Duration) {
 	for end := p.now + length; p.now < end; p.now += tick {
 		for _, s := range p.senders {
 			before := s.acknowledged
-			s.receive(p)
-			s.takeAcks(p.now)
-			s.write(p.now, p.isPlain)
-			s.transmit(p)
+			s.step(p, p.isPlain)
 			bytes += s.acknowledged - before
 		}
 		waits = append(waits, max(p.routerFree-p.now, 0))
@@ -102,10 +99,14 @@ type ack struct {
 
 // sender is one connection, with its writer and its receiver.
 type sender struct {
-	requestBytes int64         // after so many, the writer waits for an answer; 0: never
+	// After requestBytes, the writer waits for an answer, and only its bursts are paced. 0 is an endless transfer.
+	requestBytes int64
 	sleepsUntil  time.Duration // the writer
 	movedAt      time.Duration
+	burst        burst
 	window       window
+	recordEnd    int64 // of the write that is under way
+	isPaced      bool  // that write
 
 	written, sent, acknowledged int64
 	packets                     []packet // all that were sent
@@ -125,24 +126,52 @@ func newSender(requestBytes int64, begins time.Duration) *sender {
 	}
 }
 
+// step lets one tick pass.
+func (s *sender) step(p *path, isPlain bool) {
+	s.receive(p)
+	s.takeAcks(p.now)
+	s.write(p.now, isPlain)
+	s.transmit(p)
+}
+
 // write does what TLS and remoteConn.Write do.
 func (s *sender) write(now time.Duration, isPlain bool) {
+	clock := time.Unix(0, 0).Add(now)
 	for now >= s.sleepsUntil && s.written-s.acknowledged < sendBuffer {
 		if s.requestBytes > 0 && s.written%s.requestBytes == 0 && s.acknowledged < s.written {
 			return
 		}
+		if s.written == s.recordEnd {
+			s.beginRecord(clock, isPlain)
+		}
 
-		end := (s.written/recordBytes + 1) * recordBytes
-		if !isPlain && !s.window.hasRoom(end) {
-			s.window = s.window.next(s.flight(), s.written, time.Unix(0, 0).Add(now))
+		end := s.recordEnd
+		if s.isPaced && !s.window.hasRoom(end) {
+			s.window = s.window.next(s.flight(), s.written, clock)
 			end = min(end, s.window.limit)
 		}
 		if end == s.written {
-			s.sleepsUntil = now + pollPause(now-s.movedAt)
+			pause := pollPause(now - s.movedAt)
+			s.sleepsUntil = now + pause
+			s.burst.waitedAt = clock.Add(pause)
 			return
 		}
 		s.written = end
 		s.movedAt = now
+	}
+}
+
+func (s *sender) beginRecord(clock time.Time, isPlain bool) {
+	s.recordEnd += recordBytes
+	if s.requestBytes > 0 {
+		s.recordEnd = min(s.recordEnd, (s.written/s.requestBytes+1)*s.requestBytes)
+	}
+
+	s.burst.acknowledged = s.acknowledged
+	needsWindow := s.requestBytes == 0 || s.burst.includes(s.written, s.recordEnd, clock)
+	s.isPaced = needsWindow && !isPlain
+	if !s.isPaced {
+		s.window.cancelProbe()
 	}
 }
 
