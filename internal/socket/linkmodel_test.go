@@ -42,7 +42,8 @@ func (l link) String() string {
 type path struct {
 	link
 	senders []*sender
-	isPlain bool // they are not paced
+	isPlain bool    // they are not paced
+	upload  *sender // of another program, which is never paced; may be nil
 	now     time.Duration
 
 	// Each kind of chance has its own source, so that a paced and a plain transfer lose the same packets.
@@ -64,9 +65,19 @@ func (p *path) run(length time.Duration) (bytes int64, waits []time.Duration) {
 			s.step(p, p.isPlain)
 			bytes += s.acknowledged - before
 		}
+		if p.upload != nil {
+			p.upload.step(p, true)
+		}
 		waits = append(waits, max(p.routerFree-p.now, 0))
 	}
 	return bytes, waits
+}
+
+// runBesideUpload is like run, while another program sends through the same router as much as TCP allows.
+func (p *path) runBesideUpload(length time.Duration) (bytes int64, waits []time.Duration) {
+	p.upload = newSender(0, p.now)
+	defer func() { p.upload = nil }()
+	return p.run(length)
 }
 
 func (p *path) delay() time.Duration {

@@ -121,3 +121,29 @@ func TestTransfersShareAQueue(t *testing.T) {
 		usual.check(t, seed, 3, l, l)
 	}
 }
+
+// TestQueueEmptiesAfterAnotherUpload has probes that take another program's queue for the link's own delay.
+func TestQueueEmptiesAfterAnotherUpload(t *testing.T) {
+	for seed := range uint64(testtime.Size(50, 300)) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		p := pacedPath(seed, 1, nil)
+		p.link = link{mbit: between(r, 2.0, 30), queue: between(r, 300*time.Millisecond, 3*time.Second).Round(tick)}
+		p.roundTrip = between(r, 2*time.Millisecond, 100*time.Millisecond).Round(tick)
+		if r.IntN(2) == 0 {
+			p.jitter = time.Duration(r.IntN(10)) * tick
+		}
+
+		p.run(between(r, time.Second, 10*time.Second).Round(tick))
+		for upload := 1; upload <= 2; upload++ {
+			p.runBesideUpload(between(r, 5*time.Second, time.Minute).Round(tick))
+			p.run(settleTime + 2*p.queue)
+			bytes, waits := p.run(linkTime - settleTime)
+
+			share := 8 * float64(bytes) / (linkTime - settleTime).Seconds() / (p.mbit * 1e6)
+			if wait := slices.Max(waits); share < usual.share || wait >= usual.wait {
+				t.Errorf("seed %d, after upload %d on %v: got a share of %.2f and a wait of %v, want %v and %v",
+					seed, upload, p.link, share, wait.Round(tick), usual.share, usual.wait)
+			}
+		}
+	}
+}
