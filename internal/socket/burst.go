@@ -1,27 +1,25 @@
 package socket
 
-import "time"
-
 // Small writes must not wait for a window. If another program fills the router's queue, the window shrinks and probes,
 // and lets only a few packets pass in each long round trip. So a connection between members is paced only in a burst.
 const (
 	// freeBytes may be unacknowledged before a burst begins. They take 175 ms at 6 Mbit/s.
 	freeBytes = 128 << 10
 
-	// A large write continues a burst for burstGap after a write has waited. Otherwise each call to a member that
-	// catches up would put freeBytes into the router's queue. A large write is a full record of TLS, or more.
-	burstGap        = 500 * time.Millisecond
-	largeWriteBytes = 16 << 10
+	// A single message is a burst after freeMessageBytes. A leader sends it to all followers at once, and at 2 Mbit/s
+	// twice freeBytes would hold its heartbeats back for an election timeout.
+	freeMessageBytes = 64 << 10
+	// A write below fullRecordBytes counts as the end of a message, since TLS cuts messages into records of that size.
+	fullRecordBytes = 16 << 10
 )
 
 // burst decides which writes need a window. Positions count the bytes of the connection.
 type burst struct {
-	acknowledged int64     // the position that the kernel has last reported
-	waitedAt     time.Time // when a write has last waited for room
+	acknowledged int64 // the position that the kernel has last reported
+	messageStart int64
 }
 
-// includes reports whether the write of the bytes between two positions is part of a burst.
-func (b burst) includes(from, to int64, now time.Time) bool {
-	continues := to-from >= largeWriteBytes && now.Sub(b.waitedAt) < burstGap
-	return continues || to-b.acknowledged > freeBytes
+// includes reports whether a write that ends at a position is part of a burst.
+func (b burst) includes(position int64) bool {
+	return position-b.acknowledged > freeBytes || position-b.messageStart > freeMessageBytes
 }

@@ -147,24 +147,21 @@ func (s *sender) step(p *path, isPlain bool) {
 
 // write does what TLS and remoteConn.Write do.
 func (s *sender) write(now time.Duration, isPlain bool) {
-	clock := time.Unix(0, 0).Add(now)
 	for now >= s.sleepsUntil && s.written-s.acknowledged < sendBuffer {
 		if s.requestBytes > 0 && s.written%s.requestBytes == 0 && s.acknowledged < s.written {
 			return
 		}
 		if s.written == s.recordEnd {
-			s.beginRecord(clock, isPlain)
+			s.beginRecord(isPlain)
 		}
 
 		end := s.recordEnd
 		if s.isPaced && !s.window.hasRoom(end) {
-			s.window = s.window.next(s.flight(), s.written, clock)
+			s.window = s.window.next(s.flight(), s.written, time.Unix(0, 0).Add(now))
 			end = min(end, s.window.limit)
 		}
 		if end == s.written {
-			pause := pollPause(now - s.movedAt)
-			s.sleepsUntil = now + pause
-			s.burst.waitedAt = clock.Add(pause)
+			s.sleepsUntil = now + pollPause(now-s.movedAt)
 			return
 		}
 		s.written = end
@@ -172,14 +169,15 @@ func (s *sender) write(now time.Duration, isPlain bool) {
 	}
 }
 
-func (s *sender) beginRecord(clock time.Time, isPlain bool) {
+func (s *sender) beginRecord(isPlain bool) {
 	s.recordEnd += recordBytes
 	if s.requestBytes > 0 {
-		s.recordEnd = min(s.recordEnd, (s.written/s.requestBytes+1)*s.requestBytes)
+		s.burst.messageStart = s.written - s.written%s.requestBytes
+		s.recordEnd = min(s.recordEnd, s.burst.messageStart+s.requestBytes)
 	}
 
 	s.burst.acknowledged = s.acknowledged
-	needsWindow := s.requestBytes == 0 || s.burst.includes(s.written, s.recordEnd, clock)
+	needsWindow := s.requestBytes == 0 || s.burst.includes(s.recordEnd)
 	s.isPaced = needsWindow && !isPlain
 	if !s.isPaced {
 		s.window.cancelProbe()
