@@ -151,7 +151,8 @@ func (s *services) serveGRPC() bool {
 func (s *services) serveGRPCAt(port *clientport.Port) {
 	// Owner: lifecycle; ends with stopGRPC.
 	s.life.wg.Go(func() {
-		err := s.grpc.Serve(port.GRPC)
+		// A large list makes the leader look distant. As an upload, it causes no hand-over.
+		err := s.grpc.Serve(socket.CountUploads(port.GRPC, &s.uploaded))
 		if err != nil && !errors.Is(err, grpc.ErrServerStopped) && !errors.Is(err, net.ErrClosed) {
 			s.life.fail(fmt.Errorf("serve gRPC: %w", err))
 		}

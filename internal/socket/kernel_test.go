@@ -5,6 +5,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -40,6 +41,25 @@ func TestPacedTryWriteLeavesAllToWrite(t *testing.T) {
 
 	if got, err := io.ReadAll(far); err != nil || !bytes.Equal(got, want) {
 		t.Errorf("got %d bytes and %v, want the %d that were written", len(got), err, len(want))
+	}
+}
+
+func TestOnlyLargeWritesCountAsUploads(t *testing.T) {
+	near, _ := connect(t)
+	var counted atomic.Int64
+	c := &remoteConn{Conn: near, raw: near.Conn}
+	c.counter.Store(&counted)
+
+	c.TryWrite(make([]byte, 1000))
+	tried := c.TryWrite(make([]byte, fullRecordBytes))
+	for _, size := range []int{1000, fullRecordBytes} {
+		if _, err := c.Write(make([]byte, size)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if got, want := counted.Load(), int64(tried+fullRecordBytes); got != want {
+		t.Errorf("%d bytes were counted, want %d", got, want)
 	}
 }
 

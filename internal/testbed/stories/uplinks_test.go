@@ -109,6 +109,26 @@ func TestLeaderStaysDuringItsUpload(t *testing.T) {
 	})
 }
 
+// TestLeaderStaysDuringLists has a client whose window keeps a third of a second in the leader's queue.
+func TestLeaderStaysDuringLists(t *testing.T) {
+	onUplinks(t, func(s *story, leader *board, _ *grpc.ClientConn) {
+		client := s.dialFromAfar(leader, 128<<10)
+		defer client.Close()
+
+		term := s.term()
+		w := s.writeSteadily(leader)
+		list := &pb.RangeRequest{Key: []byte("large"), RangeEnd: []byte("largf")}
+		for began := time.Now(); time.Since(began) < toMoveLeader; {
+			membertest.Must(s.t, membertest.ErrorOf(pb.NewKVClient(client).Range(s.clientsCtx, list)))
+		}
+
+		w.stop()
+		if now := s.term(); now != term || w.failed > 0 {
+			s.violation("the term has gone from %d to %d, and %d writes have failed", term, now, w.failed)
+		}
+	})
+}
+
 // TestListIsNotPaced gives the client a link whose acknowledgements come late. A window would need many round trips.
 func TestListIsNotPaced(t *testing.T) {
 	onUplinks(t, func(s *story, leader *board, client *grpc.ClientConn) {
@@ -158,12 +178,19 @@ func onUplinks(t *testing.T, test func(s *story, leader *board, client *grpc.Cli
 
 		host := network.Host(distantClient)
 		network.SetLine(leader.host, host, sim.Line{Delay: 12 * time.Millisecond, Uplink: uplinks[leader]})
-		client, err := grpc.NewClient("passthrough:///"+leader.ip+":2379", grpc.WithContextDialer(host.Dial),
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithInitialWindowSize(8<<20), grpc.WithInitialConnWindowSize(8<<20))
-		membertest.Must(t, err)
+		client := s.dialFromAfar(leader, 8<<20)
 		defer client.Close()
 
 		test(s, leader, client)
 	})
+}
+
+// dialFromAfar connects distantClient to a board. window limits the bytes of answers that are under way.
+func (s *story) dialFromAfar(b *board, window int32) *grpc.ClientConn {
+	client, err := grpc.NewClient("passthrough:///"+b.ip+":2379",
+		grpc.WithContextDialer(s.network.Host(distantClient).Dial),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(window))
+	membertest.Must(s.t, err)
+	return client
 }
