@@ -8,39 +8,43 @@ import (
 	"os"
 	"path/filepath"
 
+	"limpet/e2e/hosts"
 	"limpet/e2e/proc"
 )
 
 const accessKey, secretKey = "limpet", "only-for-this-test"
 
-// bucket is an S3 bucket on a machine inside WireGuard. It refuses connections until start is called.
+// bucket is an S3 bucket on a machine of its own. It refuses connections until start is called.
 type bucket struct {
 	host    *machine
+	address string
 	program string
 }
 
-func (c *cluster) addBucket() bucket {
+// addBucket adds the machine of a bucket. ipOf is lanIP or vpnIP.
+func (c *cluster) addBucket(ipOf func(*machine) string) bucket {
 	c.t.Helper()
-	return bucket{host: c.addMachine("bucket"), program: proc.Binary(c.t, "versitygw")}
+	host := c.addMachine("bucket")
+	return bucket{host: host, address: ipOf(host) + ":9000", program: proc.Binary(c.t, "versitygw")}
 }
-
-func (b bucket) address() string { return vpnIP(b.host) + ":9000" }
 
 // flags returns the flags with which a member uploads its backup to the bucket.
 func (b bucket) flags() []string {
-	return []string{"--backup=s3://boards/sites", "--s3-endpoint=" + b.address(), "--s3-insecure",
+	return []string{"--backup=s3://boards/sites", "--s3-endpoint=" + b.address, "--s3-insecure",
 		"--s3-access-key=" + accessKey, "--s3-secret-key=" + secretKey}
 }
 
-func (b bucket) start() {
+func (b bucket) start() *hosts.Process {
 	t := b.host.t
 	t.Helper()
 	root := t.TempDir()
 	metadata := t.TempDir()
 	must(t, "make the bucket", os.Mkdir(filepath.Join(root, "boards"), 0o700))
 
-	b.host.newProcess("versitygw", b.program).Launch("--quiet", "--access", accessKey, "--secret", secretKey,
-		"--port", b.address(), "posix", "--sidecar", metadata, root)
+	server := b.host.newProcess("versitygw", b.program)
+	server.Launch("--quiet", "--access", accessKey, "--secret", secretKey,
+		"--port", b.address, "posix", "--sidecar", metadata, root)
+	return server
 }
 
 // waitUploaded waits until the boards have together stored size bytes in their backup.

@@ -53,6 +53,8 @@ type cluster struct {
 	boards   []*machine // the machines with a member
 	witness  *machine   // nil with three boards
 	writes   *writes
+
+	valueSize int // of the writes; set it before found
 }
 
 // newCluster returns machines on a good Wi-Fi. They have no addresses, and run no program.
@@ -109,7 +111,7 @@ func (c *cluster) found(flags ...string) {
 	for _, b := range c.boards {
 		b.startMember(append([]string{expect}, flags...)...)
 	}
-	c.writes = startWrites(c.t, c.boards)
+	c.writes = startWrites(c.t, c.boards, c.valueSize)
 	c.waitWrites(c.boards...)
 
 	if w := c.witness; w != nil {

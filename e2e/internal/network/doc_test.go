@@ -10,8 +10,8 @@
 // network of bench has the times.
 //
 // The tests need root, iproute2, nftables and /dev/net/tun. TestSitesOverWireGuard takes 14 minutes, and runs only
-// with E2E_LONG=1. It also needs the Debian packages wireguard-go and wireguard-tools. TestHelmInstall needs
-// E2E_LONG=1, too.
+// with E2E_LONG=1. It also needs the Debian packages wireguard-go and wireguard-tools. TestHelmInstall and
+// TestTrafficOnLinks need E2E_LONG=1, too.
 //
 // Environment:
 //

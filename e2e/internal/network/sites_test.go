@@ -37,7 +37,7 @@ func TestSitesOverWireGuard(t *testing.T) {
 	length := time.Duration(numberFromEnv(t, "E2E_MINUTES", 10)) * time.Minute
 
 	forEachShape(t, func(t *testing.T, c *cluster) {
-		destination := c.addBucket()
+		destination := c.addBucket(vpnIP)
 		c.setSiteLinks(betweenSites)
 		c.startPauses()
 		c.addIPv4()

@@ -36,7 +36,7 @@ func TestSnapshotOverThinUplink(t *testing.T) {
 	leader := c.leader()
 	term := c.term()
 	began := time.Now()
-	size := downloadSnapshot(t, laptop.dial(lanIP(leader)+":2379"))
+	size := downloadSnapshot(t, laptop.dial(lanIP(leader)+":2379"), snapshotSize)
 	c.step("a snapshot of %d bytes has taken %v", size, time.Since(began).Round(100*time.Millisecond))
 
 	c.checkAtEnd()
@@ -53,8 +53,8 @@ func (c *cluster) setUplinks(uplink poorlink.Uplink) {
 	}
 }
 
-// downloadSnapshot reads a snapshot of at least snapshotSize, checks the hash at its end, and returns its size.
-func downloadSnapshot(t *testing.T, conn *grpc.ClientConn) int {
+// downloadSnapshot reads a snapshot of at least minSize, checks the hash at its end, and returns its size.
+func downloadSnapshot(t *testing.T, conn *grpc.ClientConn, minSize int) int {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
@@ -71,8 +71,8 @@ func downloadSnapshot(t *testing.T, conn *grpc.ClientConn) int {
 		file = append(file, part.Blob...)
 	}
 
-	if len(file) < snapshotSize {
-		t.Fatalf("the snapshot has %d bytes, want at least %d", len(file), snapshotSize)
+	if len(file) < minSize {
+		t.Fatalf("the snapshot has %d bytes, want at least %d", len(file), minSize)
 	}
 	if sum := sha256.Sum256(file[:len(file)-sha256.Size]); !bytes.HasSuffix(file, sum[:]) {
 		t.Error("the snapshot does not end with its hash")

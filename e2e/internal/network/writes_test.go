@@ -4,9 +4,11 @@ package network
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,6 +25,9 @@ const (
 // writes puts new keys at each board, and remembers those that were acknowledged. No write waits for another, so
 // some are always under way when a fault begins or ends.
 type writes struct {
+	valueSize int
+	count     atomic.Int64 // makes the keys unique
+
 	stopped chan struct{}
 	stop    func() // waits for the writes that have begun; may be called twice
 	running sync.WaitGroup
@@ -45,13 +50,14 @@ type acknowledgement struct {
 
 // failure is a write that has returned an error.
 type failure struct {
-	key  string
-	sent time.Time
-	err  error
+	board *machine
+	key   string
+	sent  time.Time
+	err   error
 }
 
-func startWrites(t *testing.T, boards []*machine) *writes {
-	w := &writes{stopped: make(chan struct{}), lastErr: map[*machine]error{}}
+func startWrites(t *testing.T, boards []*machine, valueSize int) *writes {
+	w := &writes{valueSize: valueSize, stopped: make(chan struct{}), lastErr: map[*machine]error{}}
 	w.stop = sync.OnceFunc(func() {
 		close(w.stopped)
 		w.running.Wait()
@@ -65,17 +71,22 @@ func startWrites(t *testing.T, boards []*machine) *writes {
 }
 
 // startAt starts the writes at a board.
-func (w *writes) startAt(b *machine) {
-	w.running.Go(func() { w.run(b.t.Context(), b) }) // ends with stop
+func (w *writes) startAt(b *machine) { w.addAt(b, writeInterval, nil) }
+
+// addAt adds a write in each interval at a board, until done is closed.
+func (w *writes) addAt(b *machine, interval time.Duration, done <-chan struct{}) {
+	w.running.Go(func() { w.run(b.t.Context(), b, interval, done) }) // ends with stop at the latest
 }
 
-func (w *writes) run(ctx context.Context, b *machine) {
-	for n := 0; ; n++ {
-		key := fmt.Sprintf("%s%s/%d", keyPrefix, b.Name(), n)
+func (w *writes) run(ctx context.Context, b *machine, interval time.Duration, done <-chan struct{}) {
+	for {
+		key := fmt.Sprintf("%s%s/%d", keyPrefix, b.Name(), w.count.Add(1))
 		w.running.Go(func() { w.put(ctx, b, key) }) // ends after callTimeout at the latest
 
 		select {
-		case <-time.After(writeInterval):
+		case <-time.After(interval):
+		case <-done:
+			return
 		case <-w.stopped:
 			return
 		}
@@ -85,14 +96,16 @@ func (w *writes) run(ctx context.Context, b *machine) {
 func (w *writes) put(ctx context.Context, b *machine, key string) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
+	value := make([]byte, w.valueSize)
+	rand.Read(value)
 	sent := time.Now()
-	resp, err := pb.NewKVClient(b.conn).Put(ctx, &pb.PutRequest{Key: []byte(key)})
+	resp, err := pb.NewKVClient(b.conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil {
 		if slices.ContainsFunc(w.acknowledged, func(a acknowledgement) bool { return a.board == b }) {
-			w.failed = append(w.failed, failure{key, sent, err})
+			w.failed = append(w.failed, failure{b, key, sent, err})
 		}
 		w.lastErr[b] = err
 		return
@@ -127,6 +140,34 @@ func (w *writes) longestGap(b *machine, from time.Time) (longest time.Duration) 
 	return longest
 }
 
+// between describes the writes that were sent to some boards between two moments. A failed one counts as callTimeout.
+func (w *writes) between(from, to time.Time, boards []*machine) (p90 time.Duration, failed int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	counts := func(b *machine, sent time.Time) bool {
+		return slices.Contains(boards, b) && sent.After(from) && sent.Before(to)
+	}
+
+	var times []time.Duration
+	for _, a := range w.acknowledged {
+		if counts(a.board, a.sent) {
+			times = append(times, a.ended.Sub(a.sent))
+		}
+	}
+	for _, f := range w.failed {
+		if counts(f.board, f.sent) {
+			times = append(times, callTimeout)
+			failed++
+		}
+	}
+
+	if len(times) == 0 {
+		return 0, 0
+	}
+	slices.Sort(times)
+	return times[len(times)*9/10], failed
+}
+
 // checkNoneFailed returns an error if a write has failed that was sent after a moment. The caller must call stop first.
 func (w *writes) checkNoneFailed(sentAfter time.Time) error {
 	failed := slices.DeleteFunc(slices.Clone(w.failed), func(f failure) bool { return f.sent.Before(sentAfter) })
@@ -142,7 +183,8 @@ func (w *writes) checkNoneFailed(sentAfter time.Time) error {
 // missingAt returns the acknowledged keys that a board does not have with the revision of their answer. So it also
 // finds a write that was applied twice. The caller must call stop first.
 func (w *writes) missingAt(ctx context.Context, b *machine) (missing []string, err error) {
-	all, err := pb.NewKVClient(b.conn).Range(ctx, &pb.RangeRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd)})
+	request := &pb.RangeRequest{Key: []byte(keyPrefix), RangeEnd: []byte(keysEnd), KeysOnly: true}
+	all, err := pb.NewKVClient(b.conn).Range(ctx, request)
 	if err != nil {
 		return nil, err
 	}
