@@ -17,13 +17,14 @@ import (
 // The limits that excuse a pair of faults, in the words of the manual.
 const (
 	limitOfWitness  = "Two nodes with a witness keep their leader while it still commits"
+	limitOfSlowLink = "A leader on a very poor link hands over only after"
 	limitOfOnlyCopy = "If a disk corrupts the only copy of a value, that value is lost"
 )
 
 func TestLimitsOfPairsAreStated(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/robustness.md")
 	membertest.Must(t, err)
-	for _, limit := range []string{limitOfWitness, limitOfOnlyCopy} {
+	for _, limit := range []string{limitOfWitness, limitOfSlowLink, limitOfOnlyCopy} {
 		if !strings.Contains(string(page), limit) {
 			t.Errorf("robustness.md does not say %q", limit)
 		}
@@ -55,6 +56,19 @@ func (s *pairStory) revisionAt(b *board) int64 {
 	resp, err := pb.NewMaintenanceClient(b.conn).Status(ctx, new(pb.StatusRequest))
 	membertest.Must(s.t, err)
 	return resp.Header.Revision
+}
+
+// meetsLimitOfSlowLink reports whether a member that loses packets has led until now, and a majority serves within a
+// further pairLimit.
+func (s *pairStory) meetsLimitOfSlowLink(p faultPair) bool {
+	i := slices.IndexFunc(p.lasting(), func(f lastingFault) bool { return f.kind == faultLossy })
+	if i < 0 {
+		return false
+	}
+
+	lossy := s.cast[p.lasting()[i].at]
+	hasLed := s.leader() == lossy || s.hasLogged(lossy.name, "reaches a quorum much faster")
+	return hasLed && s.majorityServes(p, 0)
 }
 
 // meetsLimitOfOnlyCopy reports whether both boards beside a witness lack values, after one was damaged while the other

@@ -131,9 +131,22 @@ func (s *pairStory) floodLeader() {
 	}
 }
 
-// demandMajority demands a write and a read at each member of one healthy majority, after settle and within
-// pairLimit. The judge checks later what the reads have seen.
+// demandMajority demands that a healthy majority serves within pairLimit, or that a limit of the manual applies.
 func (s *pairStory) demandMajority(p faultPair, settle time.Duration) {
+	switch {
+	case s.majorityServes(p, settle):
+	case s.meetsLimitOfWitness(p):
+		s.step("a stated limit: %s", limitOfWitness)
+	case s.meetsLimitOfSlowLink(p):
+		s.step("a stated limit: %s", limitOfSlowLink)
+	default:
+		s.violation("no healthy majority has written and read within %v", pairLimit)
+	}
+}
+
+// majorityServes reports whether each member of one healthy majority answers a write and a read, after settle and
+// within pairLimit. The judge checks later what the reads have seen.
+func (s *pairStory) majorityServes(p faultPair, settle time.Duration) bool {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(s.clientsCtx, pairLimit)
 	var probes sync.WaitGroup
@@ -151,15 +164,10 @@ func (s *pairStory) demandMajority(p faultPair, settle time.Duration) {
 	for majorities := p.healthyMajorities(); sleep(ctx, 100*time.Millisecond); {
 		if slices.ContainsFunc(majorities, isServed) {
 			s.step("a healthy majority serves after %v", time.Since(began))
-			return
+			return true
 		}
 	}
-
-	if s.meetsLimitOfWitness(p) {
-		s.step("a stated limit: %s", limitOfWitness)
-		return
-	}
-	s.violation("no healthy majority has written and read within %v", pairLimit)
+	return false
 }
 
 // servesAfter reports whether b answers a write and a read, after a pause and before ctx ends.
