@@ -154,3 +154,25 @@ func TestGuardsAskTheInstalledMember(t *testing.T) {
 
 	wantText(t, newShell(t, s.members[2].installed()).works("member", "can-stop"), "it can stop")
 }
+
+// TestTwoTargets names one member by a variable, and another one by its directory.
+func TestTwoTargets(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3, "https")
+	other := startSite(t, 1, "http")
+	before, otherBefore := s.state(), other.state()
+	naming := func(url string) shell { return newShell(t, "LIMPET_ENDPOINTS="+url) }
+
+	for _, url := range []string{s.members[2].clientURL, other.clientURL, "https://127.0.0.1:1"} {
+		naming(url).refuses("LIMPET_ENDPOINTS names "+url, s.typed("member", "leave")...)
+	}
+	for _, line := range []string{"del key", "compact --force", "member remove m3"} {
+		naming(other.clientURL).refuses("LIMPET_ENDPOINTS names", s.typed(strings.Fields(line)...)...)
+	}
+	wantSame(t, before, s.state())
+	wantSame(t, otherBefore, other.state())
+
+	naming(s.members[2].clientURL).works(s.typed("del", "key")...)
+	naming(s.members[2].clientURL).await("has left", s.members[2].typed("member", "leave")...)
+	wantNoText(t, s.ask("member", "list"), "m3")
+}
