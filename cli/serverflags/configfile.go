@@ -53,6 +53,9 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 		delete(values, name)
 	}
 
+	maps.DeleteFunc(values, func(key string, v yaml.Node) bool {
+		return hasAnchor(&v) && cmdline.Nearest(key, knownKeys(Settings())) == "" // it is there for its aliases
+	})
 	r.ConfigFile, r.unknownKeys = file, slices.Sorted(maps.Keys(values))
 	r.warnOfReadableSecrets()
 	return nil
@@ -63,7 +66,7 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 func (r *Reader) textOfKey(v *yaml.Node, f cli.Flag) string {
 	v = cmp.Or(v.Alias, v)
 	name, text := f.Names()[0], ValueText(v, f)
-	isEmptyRestriction := settings.Access.AppliesTo(name) && len(v.Content) > 0 && text == ""
+	isEmptyRestriction := settings.AllowList.AppliesTo(name) && len(v.Content) > 0 && text == ""
 
 	switch {
 	case settings.Ignored.AppliesTo(name):
@@ -83,6 +86,8 @@ func hasMapping(v *yaml.Node) bool {
 	v = cmp.Or(v.Alias, v)
 	return v.Kind == yaml.MappingNode || slices.ContainsFunc(v.Content, hasMapping)
 }
+
+func hasAnchor(v *yaml.Node) bool { return v.Anchor != "" || slices.ContainsFunc(v.Content, hasAnchor) }
 
 // lacksUnit reports whether v is a duration in seconds or milliseconds without its unit. etcd's files have durations
 // in nanoseconds, but none that is below a millisecond, or a millionth of its default.

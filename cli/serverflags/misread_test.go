@@ -111,6 +111,9 @@ func TestFilesThatAreReadWhole(t *testing.T) {
 		{"peer-transport-security: {allowed-cn: '', allowed-cns: [a]}\n", "peer-cert-allowed-cn", "a"},
 		{"name: &n a\ndata-dir: *n\n", "data-dir", "a"},
 		{"<<: {data-dir: /d}\n", "data-dir", "/d"},
+		{"cipher-suites: ['']\n", "cipher-suites", ""},
+		{"x-disk: &d /d\ndata-dir: *d\n", "data-dir", "/d"},
+		{"shared: {tls: &t {cert-file: /c}}\nclient-transport-security: *t\n", "cert-file", "/c"},
 	} {
 		cfg, notes, err := readServerFlags(t, "--config-file", writeFile(t, "f", c.text))
 		if got := valueOf(cfg, c.flag); err != nil || got != c.want || len(notes) > 0 {
@@ -223,6 +226,7 @@ func TestSameTextsInAllSources(t *testing.T) {
 		"max-txn-ops":         {"0x10": "16", "1_000": "1000", "1,000": refused, "1e3": refused},
 		"quota-backend-bytes": {"4GB": "4000000000", "1.5 GiB": "1610612736", "1,5GB": refused, "4GB 2GB": refused},
 		"backup":              {"s3://a/x,y": "s3://a/x,y", "s3://a/x,s3://b/y": refused, "/a s3://b": refused},
+		"cors":                {"http://a, http://b,": "http://a,http://b", `","`: ""},
 		"host-whitelist":      {"a, b,": "a,b", `","`: refused},
 	} {
 		for inFile, want := range texts {

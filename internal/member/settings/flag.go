@@ -29,6 +29,8 @@ const (
 	// Access flags decide who may connect or log in. Each is OfCluster, or says with ownAccess why the next node is
 	// safe without it. Package e2e/internal/access tests each with a client that gets in and one that does not.
 	Access
+	// AllowList flags admit everyone if they have no item. So a blank item is a mistake there, and harmless elsewhere.
+	AllowList
 
 	// Path is a file or folder that the backup does not take along. The token in use may be another than the one in
 	// its file, and the recovery key does not belong into the backup that it opens.
