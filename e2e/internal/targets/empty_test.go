@@ -14,7 +14,7 @@ var meansNone = []string{
 	"--s3-access-key", "--s3-secret-key*", "--s3-session-token", "--s3-credentials-file", "--s3-endpoint*",
 	"--s3-folder", "--s3-region", "--s3-bucket-lookup-type", "--backup-*", "--name", "--cluster-name", "--owner",
 	"--wal-dir", "--temp-dir", "--initial-*", "--out", "--format", "--since", "--cn", "--san", "--certs",
-	"--output", "witness config set --invite", "witness config set --l*", "witness config set --max-log-bytes",
+	"--prefix", "--output", "witness config set --invite", "witness config set --l*", "witness config set --max-log-bytes",
 }
 
 func isMeantAsNone(command, flag string) bool {
@@ -74,7 +74,7 @@ func TestEmptyValuesOnARunningMember(t *testing.T) {
 	sh.refuses("--data-dir is empty", "member", "leave", "--data-dir", "")
 	sh.refuses("the flag --dry-run", "config", "set", "--restart", "--data-dir", "--dry-run")
 	sh.refuses("the flag -o", "config", "set", "--join", "-o")
-	sh.refuses("say what to revert", "revert", "--prefix", "", "--rev", "2", "--yes")
+	sh.refuses("say what to revert", "revert", "--prefix", "--rev", "2", "--yes")
 	for _, line := range []string{
 		"put", "del", "del --prefix", "undelete", "revert --rev 2 --yes", "member remove", "member promote",
 		"snapshot delete", "snapshot restore --data-dir new", "restore --yes", "backup enable",
@@ -85,7 +85,9 @@ func TestEmptyValuesOnARunningMember(t *testing.T) {
 	wantSame(t, before, s.state())
 
 	wantText(t, sh.works("get", "key", "--data-dir", ""), "second")
-	wantText(t, sh.works("export", "--prefix", "", "--out", "-"), "key")
+	wantText(t, sh.works("export", "--prefix", "", "--force", "--out", "-"), "key")
+	sh.works("revert", "--prefix", "", "--rev", "2", "--yes")
+	wantText(t, sh.works("get", "key"), "first")
 	sh.works("put", "key", "third", "--endpoints", s.clientURL, "--data-dir", "", "--user", "", "--cacert", "")
 	sh.works("put", "--", "key", "--timeout")
 	sh.works("snapshot", "prune", "--place", s.dataDir+"/snapshots", "--s3-bucket", "")
