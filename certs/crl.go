@@ -3,9 +3,12 @@ package certs
 import (
 	"bytes"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"limpet/internal/pemfile"
 	"limpet/textfile"
@@ -65,7 +68,7 @@ func parseCRLs(data []byte) (revocations, error) {
 
 	revoked := revocations{}
 	for len(data) > 0 || len(revoked) == 0 {
-		list, err := x509.ParseRevocationList(data) // it ignores what follows the list
+		list, err := parseCRL(data)
 		if err != nil {
 			return nil, err
 		}
@@ -80,4 +83,38 @@ func parseCRLs(data []byte) (revocations, error) {
 		}
 	}
 	return revoked, nil
+}
+
+// oldList is the signed part of a revocation list of version 1, which has no field for its version (RFC 5280, 5.1).
+type oldList struct {
+	Raw     asn1.RawContent
+	Content struct {
+		Algorithm  pkix.AlgorithmIdentifier
+		Issuer     pkix.RDNSequence
+		ThisUpdate time.Time
+		NextUpdate time.Time                 `asn1:"optional"`
+		Revoked    []pkix.RevokedCertificate `asn1:"optional"`
+		Rest       asn1.RawValue             `asn1:"optional"` // package asn1 would skip a damaged field silently
+	}
+}
+
+// parseCRL parses the first list in data, and ignores what follows. Package x509 refuses version 1, which openssl ca
+// writes unless its settings have crlnumber.
+func parseCRL(data []byte) (*x509.RevocationList, error) {
+	list, err := x509.ParseRevocationList(data)
+	if err == nil {
+		return list, nil
+	}
+	var old oldList
+	if _, oldErr := asn1.Unmarshal(data, &old); oldErr != nil || old.Content.Rest.FullBytes != nil {
+		return nil, err
+	}
+
+	list = &x509.RevocationList{Raw: old.Raw}
+	list.Issuer.FillFromRDNSequence(&old.Content.Issuer)
+	for _, e := range old.Content.Revoked {
+		entry := x509.RevocationListEntry{SerialNumber: e.SerialNumber}
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
+	}
+	return list, nil
 }

@@ -3,6 +3,8 @@ package certs
 import (
 	"bytes"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"encoding/pem"
 	"os"
 	"path/filepath"
@@ -25,6 +27,21 @@ func listOf(t testing.TB, ca *certtest.CA, revoked ...*certtest.Pair) (der, text
 	return string(data), string(pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: data}))
 }
 
+// oldListOf returns a list of version 1 in DER. Its signature does not matter.
+func oldListOf(t testing.TB, ca *certtest.CA, revoked *certtest.Pair) string {
+	t.Helper()
+	algorithm := pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}}
+	entry := pkix.RevokedCertificate{SerialNumber: revoked.TLS.Leaf.SerialNumber, RevocationTime: ca.Cert.NotBefore}
+	content := []any{
+		algorithm, ca.Cert.Subject.ToRDNSequence(), ca.Cert.NotBefore, ca.Cert.NotAfter, []pkix.RevokedCertificate{entry},
+	}
+	der, err := asn1.Marshal([]any{content, algorithm, asn1.BitString{Bytes: []byte{1}, BitLength: 8}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(der)
+}
+
 // TestEachListCounts joins two lists in the ways that people do. Both must count, or the file must be refused.
 func TestEachListCounts(t *testing.T) {
 	a, b := certtest.NewCA(t, "a"), certtest.NewCA(t, "b")
@@ -38,6 +55,8 @@ func TestEachListCounts(t *testing.T) {
 	for name, text := range map[string]string{
 		"PEM":                 pemA + pemB,
 		"DER":                 derA + derB + "\n",
+		"version 1 last":      derA + oldListOf(t, b, ofB),
+		"version 1 first":     oldListOf(t, a, ofA) + derB,
 		"two of one CA":       pemA + pemB + emptyB,
 		"no newline between":  strings.TrimSpace(pemA) + pemB,
 		"CRLF":                strings.ReplaceAll(pemA+pemB, "\n", "\r\n"),
@@ -63,6 +82,8 @@ func TestEachListCounts(t *testing.T) {
 		"PEM, then DER":      pemA + derB,
 		"DER, then PEM":      derA + "\n" + pemB,
 		"cut DER":            derA + derB[:len(derB)-1],
+		"cut version 1":      derA + oldListOf(t, b, ofB)[:60],
+		"a CA in DER":        derA + string(b.Cert.Raw),
 		"cut PEM":            pemA + pemB[:len(pemB)/2],
 		"no first line":      pemA + withoutBegin,
 		"a changed letter":   pemA + strings.Replace(pemB, "\nMI", "\n?I", 1),
@@ -98,6 +119,7 @@ func FuzzCRLs(f *testing.F) {
 	der, text := listOf(f, ca)
 	f.Add([]byte(der))
 	f.Add([]byte(text))
+	f.Add([]byte(oldListOf(f, ca, stolen)))
 
 	f.Fuzz(func(t *testing.T, before []byte) {
 		_, _ = parseCRLs(bytes.Clone(before)) // it must not panic
