@@ -77,6 +77,8 @@ func (m *Machine) memberID() uint64 {
 	return ids[0]
 }
 
+func hasInvalidSettings(d diagnosis) bool { return d.find("settings-invalid").ID != "" }
+
 // TestPackage installs the Debian package from the repository that make release builds. Then it downgrades,
 // upgrades, reconfigures, removes, reinstalls and purges it.
 func TestPackage(t *testing.T) {
@@ -118,6 +120,21 @@ func TestPackage(t *testing.T) {
 	m.checkSettings("max-txn-ops: 256")
 	reboot(m)
 	m.checkRunning("limpet", newer)
+
+	// A certificate that is missing keeps the old process running.
+	m.Must("cp /etc/limpet/config.yaml /root/good.yaml")
+	const typo = "limpet config set --listen-client-urls https://127.0.0.1:2379 --cert-file /typo --key-file /typo"
+	pid := m.pid("limpet")
+	checkSays(t, m.typeRefused("sudo "+typo+" --restart"), "would not start again", "/typo")
+	checkSays(t, m.Must(typo+" 2>&1"), "cannot start until", "/typo")
+	if found := m.waitDiagnosis("the typo", hasInvalidSettings); found.find("restart-pending").ID != "" {
+		t.Error("doctor advises a restart with a certificate that is missing")
+	}
+	checkSays(t, m.apt("install -y --reinstall limpet"), "was not restarted", "/typo")
+	if now := m.pid("limpet"); now != pid {
+		t.Errorf("the member's process was %s, and is now %s", pid, now)
+	}
+	m.Must("cp /root/good.yaml /etc/limpet/config.yaml")
 
 	// A data directory to which the unit has no access yet.
 	m.Must("systemctl stop limpet && mkdir /srv/card && mv /var/lib/limpet /srv/card/data && limpet config set --file /etc/limpet/config.yaml --data-dir /srv/card/data")
