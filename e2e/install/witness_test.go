@@ -150,6 +150,7 @@ func TestWitnessSettings(t *testing.T) {
 		"LIMPET_WITNESS_MAX_LOG_BYTES=2MiB").MustSucceed()
 	checkSays(t, text, "[WARN]  the witness has not reached a member", status)
 	checkSays(t, m.Must(status+" -o json"), `"router"`, "2097152")
+	checkSays(t, m.Must("limpet witness can-stop && limpet witness status"), "does not vote now", "router")
 	m.checkRefusals(map[string]string{
 		"--join board1":         "To make it a member, run limpet-witness-uninstall.sh",
 		"--log-level loud":      "invalid settings",

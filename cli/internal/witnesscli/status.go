@@ -26,12 +26,16 @@ func witnessStatusCommand() *cli.Command {
 		Usage:       "show the state of the witness on this machine",
 		Description: "For the state of the cluster, run limpet status on a member.",
 		Flags: []cli.Flag{
-			&cli.StringFlag{Name: "address", Usage: "the witness's " +
-				"--listen-status-address", Value: "127.0.0.1:" + witnessStatusPort},
+			&cli.StringFlag{Name: "address", Value: "127.0.0.1:" + witnessStatusPort,
+				Usage: "the witness's --listen-status-address; an installed witness's replaces the default"},
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			s, err := fetchWitnessStatus(http.MethodGet, c.String("address"), "")
+			address, err := statusAddress(c)
+			if err != nil {
+				return err
+			}
+			s, err := fetchWitnessStatus(http.MethodGet, address, "")
 			if err != nil {
 				return err
 			}
