@@ -105,6 +105,8 @@ func TestWitness(t *testing.T) {
 	b.Install(from, "--max-txn-ops 200").MustFail("the cluster would stop")
 	w.Install(from, "--log-level debug").MustFail("the cluster would stop")
 	w.Start("uninstall", "limpet-witness-uninstall.sh").MustFail("a member does not answer")
+	w.Start("keep", "limpet-witness-uninstall.sh --keep-data").MustFail("the cluster would stop")
+	b.Start("keep", "limpet-uninstall.sh --keep-data").MustFail("the cluster would stop")
 	a.Must("systemctl start --no-block limpet")
 	a.checkWrites("4")
 
