@@ -18,10 +18,30 @@ import (
 
 var errLogOfOther = errors.New("belongs to the data directory")
 
+// logOwner returns the data directory that the raft log in folder names, or "".
+func logOwner(folder string) string {
+	text, _ := os.ReadFile(filepath.Join(folder, site.LogOwnerFile)) // a member must start without this file
+	return strings.TrimSuffix(string(text), "\n")
+}
+
+// findMovedLog returns where the raft log in folder is now, if it lay within a data directory that was moved to path.
+// Otherwise it returns folder. The log must name that former directory: any other one may be an outdated copy.
+func findMovedLog(path, folder string) string {
+	if !filepath.IsAbs(folder) || isPresent(folder) {
+		return folder
+	}
+	for former := filepath.Dir(folder); former != "/"; former = filepath.Dir(former) {
+		moved, err := filepath.Abs(filepath.Join(path, strings.TrimPrefix(folder, former)))
+		if err == nil && logOwner(moved) == fileutil.Resolve(former) {
+			return moved
+		}
+	}
+	return folder
+}
+
 // checkLogOwner returns errLogOfOther if the raft log in folder belongs to another data directory than path.
 func checkLogOwner(path, folder string) error {
-	text, _ := os.ReadFile(filepath.Join(folder, site.LogOwnerFile)) // a member must start without this file
-	owner := strings.TrimSuffix(string(text), "\n")
+	owner := logOwner(folder)
 	id, err := ReadIdentity(owner)
 	hasMember := HasFiles(owner) == nil && checkNotMoved(owner) == nil
 	usesLog := id.RaftDir == folder || IsLost(err)
@@ -36,9 +56,17 @@ func checkLogOwner(path, folder string) error {
 
 // claimLog makes d the owner of its raft log, if that is below --wal-dir.
 func (d *Dir) claimLog() {
-	if folder := d.Identity().RaftDir; folder != "" {
-		owner := []byte(fileutil.Resolve(d.path) + "\n")
-		// A member must also start on a full disk. The next start tries again.
-		_ = safefile.WriteFor(filepath.Join(folder, site.LogOwnerFile), owner, 0o644, serviceOf(d.path))
+	id := d.Identity()
+	if id.RaftDir == "" {
+		return
 	}
+
+	// A member must also start on a full disk. After an error, the next start tries again.
+	owner := fileutil.Resolve(d.path)
+	former := logOwner(id.RaftDir)
+	hasMoved := former != "" && former != owner
+	if hasMoved && d.Save(id) != nil { // findMovedLog needs the former owner until the identity names the new place
+		return
+	}
+	_ = safefile.WriteFor(filepath.Join(id.RaftDir, site.LogOwnerFile), []byte(owner+"\n"), 0o644, serviceOf(d.path))
 }

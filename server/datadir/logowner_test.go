@@ -146,3 +146,27 @@ func TestNewLogHasAnOwner(t *testing.T) {
 		})
 	}
 }
+
+// TestLogWithinTheDirectoryMovesWithIt moves the directory twice, since the first start there changes the log's owner.
+func TestLogWithinTheDirectoryMovesWithIt(t *testing.T) {
+	root := t.TempDir()
+	from := makeTestMember(t, root+"/data", root+"/data/wal", "old").path
+	for _, to := range []string{root + "/second", root + "/third"} {
+		noError(t, os.Rename(from, to))
+		wantStartWith(t, to, "old old")
+		noError(t, startIn(to))
+		wantStartWith(t, to, "old old")
+		from = to
+	}
+}
+
+// TestOutdatedCopyOfTheLogIsNotUsed has a copy of the log in the data directory, while the log's own disk is missing.
+func TestOutdatedCopyOfTheLogIsNotUsed(t *testing.T) {
+	root := t.TempDir()
+	d := makeTestMember(t, root+"/data", root+"/ssd/wal", "old")
+	noError(t, os.Rename(root+"/ssd/wal", d.File("wal")))
+
+	if err := startIn(d.path); err == nil || !strings.Contains(err.Error(), "mount that disk") {
+		t.Errorf("got %v, want that the disk is missing", err)
+	}
+}
