@@ -59,6 +59,11 @@ func TestBystanders(t *testing.T) {
 		m.Must("! ls /srv/data/snapshots/on-demand-* && ! ls -d /srv/wal/raft-*/")
 	})
 
+	m.keepsFiles(func() {
+		m.Install(from, "--data-dir /srv/data", env...).MustFail("move that away")
+		m.Must("test ! -e /opt/units/limpet.service -a ! -e /etc/limpet/config.yaml")
+	})
+
 	// This script is for settings in a directory of the owner. In a pipe, its $0 is the shell.
 	m.copyInstaller()
 	m.Must(ownTools + `own /srv/pi/photo.jpg /srv/pi/token; cp /root/here/limpet /opt/bin; cp /bin/sh /srv/pi/sh

@@ -21,6 +21,8 @@ func wantUntouched(t *testing.T, dir string, before servertest.Files) {
 	}
 }
 
+const foreignRemedy = "move that away, or give an empty one with --data-dir"
+
 // TestForeignFolders: Inspect and Open refuse a folder that is not limpet's, and change nothing in it.
 func TestForeignFolders(t *testing.T) {
 	for _, c := range []struct {
@@ -31,11 +33,12 @@ func TestForeignFolders(t *testing.T) {
 		{
 			"another program's", servertest.Files{"state.db": "x"},
 			`the data directory DIR belongs to another program (it holds "state.db" and no limpet.json); ` +
-				"give an empty one with --data-dir",
+				foreignRemedy,
 		},
 		{
 			"another program's folder", servertest.Files{"db/": ""},
-			`the data directory DIR belongs to another program (it holds "db" and no limpet.json); give an empty one with --data-dir`,
+			`the data directory DIR belongs to another program (it holds "db" and no limpet.json); ` +
+				foreignRemedy,
 		},
 		{
 			"etcd's", servertest.Files{"member/": "", "member/snap/": ""},
@@ -43,13 +46,15 @@ func TestForeignFolders(t *testing.T) {
 				"and see limpet import etcd --help",
 		},
 		{
-			"the database without the identity", servertest.Files{DatabaseFile: "x", lockFile: ""},
-			`the data directory DIR belongs to another program (it holds "limpet.db" and no limpet.json); give an empty one with --data-dir`,
+			"a copy of a database", servertest.Files{DatabaseFile: "x"},
+			`the data directory DIR belongs to another program (it holds "limpet.db" and no limpet.json); ` +
+				foreignRemedy,
 		},
 		{
 			"another program's beside our leftovers",
 			servertest.Files{identityFile + ".tmp": "{", lockFile: "", "x/": ""},
-			`the data directory DIR belongs to another program (it holds "x" and no limpet.json); give an empty one with --data-dir`,
+			`the data directory DIR belongs to another program (it holds "x" and no limpet.json); ` +
+				foreignRemedy,
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
