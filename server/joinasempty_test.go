@@ -37,6 +37,21 @@ func loseIdentity(t *testing.T, dir string) {
 	changeFile(t, filepath.Join(dir, identityFile+damage.CopySuffix), zeroed)
 }
 
+func removeIdentity(t *testing.T, dir string) {
+	t.Helper()
+	mustDo(t, os.Remove(filepath.Join(dir, identityFile)))
+	mustDo(t, os.Remove(filepath.Join(dir, identityFile+damage.CopySuffix)))
+}
+
+// withEachLoss runs a test for each way in which a member can lose its identity and the copy.
+func withEachLoss(t *testing.T, test func(t *testing.T, lose func(*testing.T, string))) {
+	for name, lose := range map[string]func(*testing.T, string){"damaged": loseIdentity, "missing": removeIdentity} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) { test(t, lose) })
+		})
+	}
+}
+
 // failedStart returns the error of a start that must fail, or wait for longer than patience.
 func failedStart(t *testing.T, cfg Config, patience time.Duration) error {
 	t.Helper()
@@ -115,13 +130,13 @@ func testDamagedTokenInTheSettings(t *testing.T) {
 }
 
 func TestSoleMemberWithoutIdentityKeepsItsData(t *testing.T) {
-	simulate(t, testSoleMemberWithoutIdentityKeepsItsData)
+	withEachLoss(t, testSoleMemberWithoutIdentityKeepsItsData)
 }
 
-func testSoleMemberWithoutIdentityKeepsItsData(t *testing.T) {
+func testSoleMemberWithoutIdentityKeepsItsData(t *testing.T, lose func(*testing.T, string)) {
 	cfg := newConfig(t)
 	start(t, cfg).stop()
-	loseIdentity(t, cfg.DataDir)
+	lose(t, cfg.DataDir)
 	err := failedStart(t, cfg, time.Minute)
 	namesRemedy := strings.Contains(err.Error(), identityFile) && strings.Contains(err.Error(), "check --salvage")
 	if !namesRemedy || Rejoins(err, cfg, slog.New(slog.DiscardHandler)) {
@@ -133,17 +148,17 @@ func testSoleMemberWithoutIdentityKeepsItsData(t *testing.T) {
 }
 
 func TestMemberWithoutIdentityJoinsAsEmpty(t *testing.T) {
-	simulate(t, testMemberWithoutIdentityJoinsAsEmpty)
+	withEachLoss(t, testMemberWithoutIdentityJoinsAsEmpty)
 }
 
-func testMemberWithoutIdentityJoinsAsEmpty(t *testing.T) {
+func testMemberWithoutIdentityJoinsAsEmpty(t *testing.T, lose func(*testing.T, string)) {
 	log, cfgs := slog.New(slog.DiscardHandler), threeFounders(t)
 	members := startAll(t, cfgs...)
 	members[0].put("k", "v")
 	cfg, old := members[2].cfg.Config, members[2].dir.Identity()
 	members[2].stop()
 	members[1].stop()
-	loseIdentity(t, cfg.DataDir)
+	lose(t, cfg.DataDir)
 	time.Sleep(5 * time.Second)
 	if err := failedStart(t, cfg, 5*time.Second); Rejoins(err, cfg, log) {
 		t.Fatalf("the member gives up its data although the others have no quorum: %v", err)
@@ -167,8 +182,9 @@ func testMemberWithoutIdentityJoinsAsEmpty(t *testing.T) {
 		return m.node.Membership().WasRemoved(old.Member()) && len(m.node.Servers()) == 3
 	})
 	m.wantValue("k", "v")
-	if got := m.damage.Summary(); got.Found != 2 || got.Repaired != 2 || m.dir.Identity().ClusterID != old.ClusterID {
-		t.Errorf("got %+v in %+v, want two repairs in the same cluster", got, m.dir.Identity())
+	got := m.damage.Summary()
+	if got.Found == 0 || got.Repaired != got.Found || m.dir.Identity().ClusterID != old.ClusterID {
+		t.Errorf("got %+v in %+v, want all damage repaired in the same cluster", got, m.dir.Identity())
 	}
 	if !exists(filepath.Join(cfg.DataDir, "damaged-member", datadir.DatabaseFile)) {
 		t.Error("the old database was not kept")

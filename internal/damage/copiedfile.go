@@ -33,6 +33,7 @@ var (
 //
 //	the file                                 the copy     what counts
 //	is missing, but not NeededBy             good         the copy
+//	is missing, and HasExisted               not good     nothing: the error is a *FileError
 //	is missing otherwise                     any          nothing: somebody has removed the file
 //	is damaged, or an earlier version        good         the copy
 //	is damaged                               not good     nothing: the error is a *FileError
@@ -45,6 +46,8 @@ type CopiedFile struct {
 	Path string
 	// NeededBy is the path of a file that is never there without this one; it may be empty.
 	NeededBy string
+	// HasExisted reports whether other files prove that this one was there. It may be nil.
+	HasExisted func() bool
 	// Sealed: the content is a JSON object, which gets a checksum.
 	Sealed bool
 	// Check returns an error if content is not valid. It may be nil.
@@ -91,8 +94,12 @@ func (s fileState) result() ([]byte, error) {
 func (f CopiedFile) inspect() (s fileState) {
 	s.copied, s.copyErr = f.readCopy()
 	s.content, s.err = readChecked(f.Path, f.check)
-	if errors.Is(s.err, os.ErrNotExist) && !errors.Is(s.copyErr, os.ErrNotExist) {
-		s.err = &FileError{f.Path, errMissing}
+	if errors.Is(s.err, os.ErrNotExist) {
+		hasCopy := !errors.Is(s.copyErr, os.ErrNotExist)
+		hasExisted := f.HasExisted != nil && f.HasExisted()
+		if hasCopy || hasExisted {
+			s.err = &FileError{f.Path, errMissing}
+		}
 	}
 	if s.err != nil || s.copyErr != nil || f.version(s.content) == f.version(s.copied.Content) {
 		return s

@@ -9,6 +9,9 @@ import (
 	"limpet/internal/damage"
 )
 
+// unfinishedSuffix ends the name of the directory into which Empty is moving files.
+const unfinishedSuffix = "unfinished"
+
 // Empty moves the files of a stopped member into a new directory among its snapshots, and returns that. Its name begins
 // with prefix. That place is on the same disk, and both an import and an uninstallation leave it alone.
 //
@@ -21,7 +24,7 @@ func Empty(path, prefix string) (aside string, err error) {
 	}
 	defer func() { err = errors.Join(err, d.giveToService(), d.Close()) }()
 	prefix = filepath.Join(path, SnapshotsFolder, prefix)
-	unfinished := prefix + "unfinished"
+	unfinished := prefix + unfinishedSuffix
 	if isPresent(d.File(identityFile)) { // so an earlier call was for another member, or has moved no data
 		if err := move(unfinished, prefix+NewID()); err != nil {
 			return "", err
