@@ -116,8 +116,7 @@ func TestLostQuorum(t *testing.T) {
 	m.waitFinding("no-leader")
 	checkSays(t, wholeJob("sudo "+lost.find("no-leader").Command), "To replace")
 
-	// Without its identity, a standalone member does not start. One whose settings expect others would wait for them.
-	m.Must("limpet config set --unset bootstrap-expect")
+	// Without its identity, the only member does not start, although its settings still expect the lost ones.
 	m.Must("cd /var/lib/limpet && echo damage | tee limpet.json >limpet.json.copy; systemctl restart --no-block limpet")
 	screen, _ := m.tryTyping("sudo " + m.waitFinding("data-damaged").Command)
 	_, salvage, _ := strings.Cut(screen, "does not start, run: ")
