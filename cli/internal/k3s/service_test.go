@@ -82,3 +82,24 @@ func FuzzCommandLine(f *testing.F) {
 		}
 	})
 }
+
+// TestServiceOfAnotherName checks that the data of a k3s with INSTALL_K3S_NAME is seen, and that of no other service.
+func TestServiceOfAnotherName(t *testing.T) {
+	const units, usual = "/etc/systemd/system/", "/var/lib/rancher/k3s"
+	for name, c := range map[string]struct {
+		all  files
+		want string
+	}{
+		"a flag":       {files{units + "k3s-home.service": start + "-d /ssd"}, "/ssd"},
+		"a variable":   {files{units + "k3s-a.service": start, units + "k3s-a.service.env": "K3S_DATA_DIR=/ssd"}, "/ssd"},
+		"OpenRC":       {files{"/etc/init.d/k3s-home": "command=k3s\ncommand_args='server -d /ssd'"}, "/ssd"},
+		"beside k3s":   {files{unitFile: start, units + "k3s-old.service": start + "-d /old"}, usual},
+		"an agent":     {files{units + "k3s-agent.service": "[Service]\nExecStart=k3s agent -d /ssd"}, usual},
+		"not k3s":      {files{units + "k3s-ui.service": "[Service]\nExecStart=ui server -d /ssd"}, usual},
+		"no such unit": {files{units + "k3s-gone.service.env": "K3S_DATA_DIR=/ssd"}, usual},
+	} {
+		if got := machine(t, c.all).dataDir; got != c.want {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
