@@ -54,8 +54,9 @@ func rotation(t *testing.T, c *Cluster) {
 	away := c.Others(c.Leader(b...))[0]
 	away.Process.Kill()
 	asked := c.Others(away)[0]
-	if r := asked.runLimpet("token", "rotate", "--data-dir="+asked.DataDir, "--timeout=2s"); r.Code != 0 || !strings.Contains(r.Stdout, waitingForMembers+away.Name) {
-		t.Fatalf("limpet token rotate: %+v, want that it waits for %s", r, away.Name)
+	r := asked.runLimpet("token", "rotate", "--data-dir="+asked.DataDir, "--timeout=2s")
+	if r.Code == 0 || !strings.Contains(r.Stderr, waitingForMembers+away.Name) {
+		t.Fatalf("limpet token rotate: %+v, want a failure, since it waits for %s", r, away.Name)
 	}
 	asked.waitStatus(waitingForMembers + away.Name)
 	s.waitSomeWrites()
