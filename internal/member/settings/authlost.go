@@ -43,13 +43,19 @@ func absolute(dir, name string) string {
 	return path
 }
 
+// k3sUser is the common name in the certificate that limpet k3s setup gives to k3s.
+const k3sUser = "k3s"
+
 // AuthLostFinding says why a member serves no clients, how to turn authentication on, and how to serve without it.
 // name is the member's name in the text.
 func AuthLostFinding(c *Config, rules *auth.Rules, name string) finding.Finding {
-	f := finding.AuthLost.New("Authentication is off in the new data, but may have been on before. So " + name +
-		" serves only its owner, at a socket: any other client could read and change all keys.")
+	f := finding.AuthLost.New("Authentication is off in the new data, but may have been on before. Any client " +
+		"could then read and change all keys. So only the owner is served, at a socket, on " + name + ".")
 	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(absolute(c.DataDir, authmark.FileName)) +
-		"` on that member's node. To turn it on, run this there, and then add the other users:"
+		"` on each such node. To turn it on, run this on one of them, and then add the other users:"
+	if c.K3s {
+		f.Remedy = strings.TrimSuffix(f.Remedy, ":") + ", and start k3s where it is stopped:"
+	}
 
 	if len(absolute(c.DataDir, authmark.SocketName)) > clientport.MaxSocketPath {
 		return f // there is no socket; the manual has another way
@@ -59,10 +65,13 @@ func AuthLostFinding(c *Config, rules *auth.Rules, name string) finding.Finding 
 	if c.Service.Name != "limpet" { // limpet finds only the usual installation by itself
 		etcdctl += shell.Line("--endpoints", OwnerURL(c.DataDir)) + " "
 	}
-	setPassword := "user add root"
+	steps := []string{"user add root"}
 	if rules.User(auth.Root) != nil {
-		setPassword = "user passwd root"
+		steps = []string{"user passwd root"}
 	}
-	f.Command = etcdctl + setPassword + " && " + etcdctl + "auth enable"
+	if c.K3s && rules.User(k3sUser) == nil {
+		steps = append(steps, "user add "+k3sUser+" --no-password", "user grant-role "+k3sUser+" root")
+	}
+	f.Command = etcdctl + strings.Join(append(steps, "auth enable"), " && "+etcdctl)
 	return f
 }
