@@ -119,3 +119,17 @@ func TestDataCopiedByHand(t *testing.T) {
 	m.Must("systemctl stop limpet && mv /srv/moved /srv/byhand && sed -i s/moved/byhand/ /etc/limpet/config.yaml")
 	m.Must(`limpet-uninstall.sh --force && test ! -e /srv/byhand -a -z "$(ls /srv/wal)"`)
 }
+
+// TestOwnEtcdctl copies another etcdctl over limpet's while the service is stopped, and so does not protect its program.
+func TestOwnEtcdctl(t *testing.T) {
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.typeLine("sh install.sh")
+	m.Must("ln -sf /usr/local/bin/limpet /usr/local/bin/etcdctl") // as up to v0.10.0
+	m.typeLine("sh install.sh")
+	checkSays(t, m.Must("etcdctl put a b && etcdctl --help"), "OK", "snapshot save")
+
+	m.Must("systemctl stop limpet && cp /bin/echo /usr/local/bin/etcdctl && cmp /root/here/limpet /usr/local/bin/limpet")
+	m.typeLine("sh install.sh")
+	m.Must("limpet-uninstall.sh --force && cmp /bin/echo /usr/local/bin/etcdctl")
+}

@@ -118,7 +118,7 @@ func TestNewMachine(t *testing.T) {
 		"/usr/local/bin/limpet":              "-rwxr-xr-x root:root",
 		"/usr/local/bin/limpet-uninstall.sh": "-rwxr-xr-x root:root",
 		"/usr/local/bin/limpet-killall.sh":   "-rwxr-xr-x root:root",
-		"/usr/local/bin/etcdctl":             "lrwxrwxrwx root:root",
+		"/usr/local/bin/etcdctl":             "-rwxr-xr-x root:root",
 		"/etc/systemd/system/limpet.service": "-rw-r--r-- root:root",
 		"/etc/limpet":                        "drwxr-xr-x root:root",
 		"/etc/limpet/config.yaml":            "-rw-r--r-- root:root",

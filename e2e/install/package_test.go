@@ -273,7 +273,8 @@ func TestPackageTakesOver(t *testing.T) {
 	if got := m.Unit("limpet", "FragmentPath"); !strings.HasSuffix(got, "/lib/systemd/system/limpet.service") {
 		t.Errorf("the unit is %s, want the package's", got)
 	}
-	if got := m.Must("readlink -f $(command -v limpet) $(command -v etcdctl)"); got != "/usr/bin/limpet\n/usr/bin/limpet" {
+	got := m.Must("readlink -f $(command -v limpet); grep -o '/[a-z/]*/limpet' $(command -v etcdctl)")
+	if got != "/usr/bin/limpet\n/usr/bin/limpet" {
 		t.Errorf("limpet and etcdctl are %q, want the package's program", got)
 	}
 	if m.Exists("/usr/local/bin/limpet-uninstall.sh") {
