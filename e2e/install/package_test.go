@@ -175,7 +175,11 @@ func TestPackage(t *testing.T) {
 	if got := m.memberID(); got != id {
 		t.Errorf("the member on the data that purge has kept is %x, want %x", got, id)
 	}
-	m.runGuideText(from, purge)
+
+	m.Must(ownTools + `own /disk/photo.jpg /var/lib/limpet/limpet.db.bak
+		mkdir /var/lib/limpet/usb && mount --bind /disk /var/lib/limpet/usb`)
+	m.keepsFiles(func() { checkSays(t, m.runGuideText(from, purge), "/var/lib/limpet: limpet.db.bak usb") })
+	m.Must("cd /var/lib/limpet && umount usb && rmdir usb && rm limpet.db.bak && rmdir /var/lib/limpet")
 	if got := m.Run("ls -d /etc/limpet /var/lib/limpet; systemctl list-unit-files --no-legend 'limpet*'; find /etc/systemd -name 'limpet*'"); got.Stdout != "" {
 		t.Errorf("left after a purge with the data: %s", got.Stdout)
 	}

@@ -24,8 +24,9 @@ func TestEraseKeepsALink(t *testing.T) {
 	}
 }
 
-func TestEraseTellsItsFilesFromSimilarOnes(t *testing.T) {
-	own := []string{
+// Files in a data directory: limpet's, with the identity first, and similar ones of the owner.
+var (
+	ownFiles = []string{
 		identityFile, DatabaseFile, "limpet.db-wal", "limpet.db-shm", "limpet.db.auth.tmp",
 		"limpet.db.compaction", "limpet.db.reserve",
 		"limpet.db.replaced-wal", "limpet.db.damaged", "limpet.db.other-history-shm", "limpet.db.next.part",
@@ -33,12 +34,15 @@ func TestEraseTellsItsFilesFromSimilarOnes(t *testing.T) {
 		"snapshots/daily-a-00000000000000ab-1700000000.zst", "snapshots/.newest-daily-a-00000000000000ab.json",
 		"snapshots/.last-restore.copy", "snapshots/.limpet-1_2.part", "snapshots/k3s-setup-ab/limpet.db",
 	}
-	others := []string{
+	othersFiles = []string{
 		"limpet.db.bak", "limpet.db-2024", "limpet.db.auth.old", "raft.copy/1.wal", "snapshots.tmp/a",
 		"snapshots/before-upgrade.db", "snapshots/taxes-2024", "snapshots/.film.part",
 	}
+)
+
+func TestEraseTellsItsFilesFromSimilarOnes(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range slices.Concat(own, others) {
+	for _, name := range slices.Concat(ownFiles, othersFiles) {
 		path := filepath.Join(dir, name)
 		noError(t, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(goodIdentity), 0o600))
 	}
@@ -48,8 +52,8 @@ func TestEraseTellsItsFilesFromSimilarOnes(t *testing.T) {
 	if err != nil || !slices.Equal(left, want) {
 		t.Errorf("got %q and %v, want %q", left, err, want)
 	}
-	for _, name := range slices.Concat(own, others) {
-		if got := isPresent(filepath.Join(dir, name)); got != slices.Contains(others, name) {
+	for _, name := range slices.Concat(ownFiles, othersFiles) {
+		if got := isPresent(filepath.Join(dir, name)); got != slices.Contains(othersFiles, name) {
 			t.Errorf("%s is there: %t", name, got)
 		}
 	}
