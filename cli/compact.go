@@ -51,7 +51,13 @@ func compactCommand() *cli.Command {
 }
 
 func runCompact(ctx context.Context, c *cli.Context, mc *connect.Client, client *clientv3.Client) error {
-	list, err := client.AlarmList(ctx)
+	listAlarms := func() (*clientv3.AlarmResponse, error) {
+		ctx, cancel := context.WithTimeout(ctx, mc.Timeout) // without a quorum, etcd's client would ask for ever
+		defer cancel()
+		return client.AlarmList(ctx)
+	}
+
+	list, err := listAlarms()
 	if err != nil {
 		return err
 	}
@@ -65,7 +71,7 @@ func runCompact(ctx context.Context, c *cli.Context, mc *connect.Client, client 
 	}
 	// The other members have the same work, but may have slower disks.
 	stillFull := awaitRoom(ctx, mc, time.Now().Add(3*time.Since(began)+mc.Timeout))
-	if list, err = client.AlarmList(ctx); err != nil {
+	if list, err = listAlarms(); err != nil {
 		return err
 	}
 	for _, alarm := range noSpaceAlarms(list) { // a member that has no room raises it again
