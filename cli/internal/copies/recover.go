@@ -69,7 +69,7 @@ func recoverDirectory(c *cli.Context, version string) error {
 	if done == nil {
 		return err
 	}
-	return errors.Join(err, done.printForStopped(c.App.Writer))
+	return errors.Join(err, done.printForStopped(program.TextWriter(c)))
 }
 
 // recoverNode is the job for the installed member.
@@ -88,7 +88,7 @@ func recoverNode(c *cli.Context, node *change.Node, version string) error {
 	if done == nil {
 		return errors.Join(err, resume())
 	}
-	w := c.App.Writer
+	w := program.TextWriter(c)
 	if err != nil || done.lacksChanges { // the user must decide about the warning
 		return errors.Join(err, done.printForStopped(w))
 	}
@@ -165,7 +165,7 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 	if err != nil {
 		return nil, err
 	}
-	printRevisionNotes(c.App.Writer, r.Notes, r.Warnings)
+	printRevisionNotes(program.TextWriter(c), r.Notes, r.Warnings)
 	done.text = fmt.Sprintf("this member is now the only one of cluster %s, at revision %d", id, rev)
 	done.lacksChanges = r.LacksChanges
 	return done, nil
