@@ -6,6 +6,8 @@
 //
 //   - TestDecoy runs each row in a shell whose variables name another cluster.
 //   - TestEmptyValues gives each flag of each row an empty value, and another flag as its value.
+//
+// contracts_test.go has two rules for every command, also those that only read: TestOnlyJSON and TestBesideASickMember.
 package targets
 
 import (

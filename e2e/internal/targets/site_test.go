@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +48,8 @@ type shell struct {
 	dir   string
 	env   []string
 	input string
+	// forJSON has the commands to which the shell gives --output json. Their output must be JSON and nothing else.
+	forJSON []string
 }
 
 func newShell(t *testing.T, env ...string) shell {
@@ -57,10 +60,21 @@ func newShell(t *testing.T, env ...string) shell {
 
 func (s shell) run(args ...string) proc.Result {
 	s.t.Helper()
-	return proc.Command{
+	wantsJSON := slices.ContainsFunc(s.forJSON, func(command string) bool {
+		return strings.HasPrefix(strings.Join(args, " ")+" ", command+" ")
+	})
+	if wantsJSON {
+		args = append(slices.Clone(args), "--output", "json")
+	}
+
+	result := proc.Command{
 		Path: proc.Binary(s.t, proc.Limpet), Args: args, Env: s.env, Dir: s.dir, Limit: waitTimeout,
 		Setup: func(cmd *exec.Cmd) { cmd.Stdin = strings.NewReader(s.input) },
 	}.Run(s.t)
+	if wantsJSON {
+		wantOnlyJSON(s.t, args, result)
+	}
+	return result
 }
 
 // works returns the output of a command that must succeed.
