@@ -23,13 +23,21 @@ var intendedDifferences = map[string]string{
 	withAuthMark + " restores: seed":        "the restore left the member stopped, unlike v0.8.0",
 	withAuthMark + " restores: new address": "a restored member listened only on 127.0.0.1",
 
+	withAuthMark + " guards: two targets":            "v0.10.0 removed the other one of the two, so neither is removed now",
+	withLogOwner + " guards: two targets":            "it removed another member than v0.9.0",
+	withLogOwner + " guards: container":              "it failed, or saved the host's cluster",
+	withLogOwner + " guards: blank lists":            "it refused a harmless setting that v0.9.0 took",
+	withLogOwner + " guards: anchor":                 "the same",
+	withLogOwner + " guards: empty prefix":           "the same",
+	withLogOwner + " guards: second revocation list": "the same",
+	withLogOwner + " guards: hidden file":            "the node got no backup, unlike with v0.9.0",
+
 	"limpet restore on a reinstalled k3s node": "it reported success, and left data on which k3s could not start",
 
 	"--data-dir beside ETCDCTL_ENDPOINTS": "the variable won, so the command acted on another member",
 	"member leave with a variable":        "it removed the first member of a profile's list, and not this machine's",
 	"member can-stop without a member":    "it allowed the stop without having asked the installed member",
 	"an empty value, or a flag as value":  "it chose the default, which is another member, revision or directory",
-	"revert with an empty prefix":         "an empty variable rolled back all keys",
 
 	"latest with unrelated clusters":   "it chose by revision, which could be that of an earlier installation",
 	"a copy from the first of several": "it could be the data of a member without a leader, or with the alarm CORRUPT",
@@ -55,6 +63,12 @@ var intendedDifferences = map[string]string{
 	"limpet-uninstall.sh with files of the owner": "it deleted the directory of the settings, and drop-ins",
 	"limpet-uninstall.sh without the data's disk": "it reported success, and the member stayed a voter",
 	"a backup directory with hidden files":        "the service got it, even if it had root's .ssh",
+
+	"limpet token rotate at its timeout":    "it exited with 0 while the old token was in use",
+	"limpet recover --output json":          "text followed the JSON",
+	"limpet witness can-stop":               "it asked the default address, found no witness there, and allowed the stop",
+	"limpet-uninstall.sh --keep-data":       "it stopped a member that the quorum needed",
+	"a purge of the package with your data": "it deleted the owner's files in the data directory",
 
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
