@@ -171,8 +171,9 @@ func TestBesideASickMember(t *testing.T) {
 		{"frozen", 1, func(s *site) { s.process.Pause() }, func(c string) bool { return jobs[c].need == needsFiles }},
 		{"no quorum", 2, loseQuorum, func(c string) bool { return jobs[c].need <= needsProcess }},
 		{"refusing", 1, enableAuth, func(c string) bool {
-			usesClientPort := hasFlag(reference[c], "--endpoints") && c != "doctor" || c == "etcdctl"
-			return !usesClientPort && jobs[c].need != cannotWork
+			usesClientPort := hasFlag(reference[c], "--endpoints") || c == "etcdctl"
+			triesSocket := c == "doctor" || c == "backup status" // which needs no login
+			return (!usesClientPort || triesSocket) && jobs[c].need != cannotWork
 		}},
 	} {
 		t.Run(state.name, func(t *testing.T) {
