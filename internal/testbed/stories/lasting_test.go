@@ -249,7 +249,11 @@ func (s *lastingStory) serveWebhook() {
 
 // startLoad fills the database, and then updates a few keys until the story ends.
 func (s *lastingStory) startLoad() {
-	random, boards, next := rand.NewChaCha8([32]byte{}), s.memberBoards(), 0
+	random := rand.NewChaCha8([32]byte{})
+	boards := s.memberBoards()
+	// A write at the leader costs least. So the healthy figure is strict, whoever has won the first election.
+	next := max(slices.Index(boards, s.leader()), 0)
+
 	put := func(key string, bytes int) {
 		request := &pb.PutRequest{Key: []byte(key), Value: make([]byte, bytes)}
 		_, _ = random.Read(request.Value)
