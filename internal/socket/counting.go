@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// CountUploads returns a listener whose connections to other machines add their large writes to counter. The
-// connections of l must come from WrapClient.
+// CountUploads returns a listener whose connections to other machines add their large writes to counter, while
+// these meet a queue. The connections of l must come from WrapClient.
 func CountUploads(l net.Listener, counter *atomic.Int64) net.Listener {
 	return countingListener{l, counter}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"limpet/internal/platform"
 	"limpet/internal/testbed/linuxtest"
@@ -44,22 +45,37 @@ func TestPacedTryWriteLeavesAllToWrite(t *testing.T) {
 	}
 }
 
-func TestOnlyLargeWritesCountAsUploads(t *testing.T) {
-	near, _ := connect(t)
-	var counted atomic.Int64
-	c := &remoteConn{Conn: near, raw: near.Conn}
-	c.counter.Store(&counted)
+// queuedConn has the round trip of a link with a queue of this length.
+type queuedConn struct {
+	net.Conn
+	queue time.Duration
+}
 
-	c.TryWrite(make([]byte, 1000))
-	tried := c.TryWrite(make([]byte, fullRecordBytes))
-	for _, size := range []int{1000, fullRecordBytes} {
-		if _, err := c.Write(make([]byte, size)); err != nil {
-			t.Fatal(err)
+func (c queuedConn) Flight() (platform.Flight, bool) {
+	return platform.Flight{RoundTrip: time.Second + c.queue, ShortestRoundTrip: time.Second}, true
+}
+
+func TestOnlyLargeWritesIntoAQueueCountAsUploads(t *testing.T) {
+	for _, queue := range []time.Duration{0, time.Second} {
+		near, _ := connect(t)
+		var counted atomic.Int64
+		c := &remoteConn{Conn: near, raw: queuedConn{queue: queue}}
+		c.counter.Store(&counted)
+
+		c.TryWrite(make([]byte, 1000))
+		want := c.TryWrite(make([]byte, fullRecordBytes)) + fullRecordBytes
+		for _, size := range []int{1000, fullRecordBytes} {
+			if _, err := c.Write(make([]byte, size)); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
 
-	if got, want := counted.Load(), int64(tried+fullRecordBytes); got != want {
-		t.Errorf("%d bytes were counted, want %d", got, want)
+		if queue == 0 {
+			want = 0
+		}
+		if got := counted.Load(); got != int64(want) {
+			t.Errorf("with a queue of %v, %d bytes were counted, want %d", queue, got, want)
+		}
 	}
 }
 

@@ -194,3 +194,33 @@ func (s *story) dialFromAfar(b *board, window int32) *grpc.ClientConn {
 	membertest.Must(s.t, err)
 	return client
 }
+
+// TestReaderKeepsNoDistantLeader has a client that reads more than the slowest link carries, over a wide one.
+func TestReaderKeepsNoDistantLeader(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		s := newStory(t, network, shapes[0], 1)
+		defer s.end()
+		s.startBoards()
+		old, followers := s.roles()
+		put := &pb.PutRequest{Key: []byte("large"), Value: make([]byte, 100_000)}
+		membertest.Must(t, membertest.ErrorOf(pb.NewKVClient(old.conn).Put(s.clientsCtx, put)))
+
+		host := network.Host("10.0.9.1")
+		network.SetLine(old.host, host, sim.Line{Uplink: &sim.Uplink{BytesPerSecond: 10 << 20, Queue: time.Second}})
+		client, err := grpc.NewClient("passthrough:///"+old.ip+":2379", grpc.WithContextDialer(host.Dial),
+			grpc.WithTransportCredentials(insecure.NewCredentials()))
+		membertest.Must(t, err)
+		defer func() { _ = client.Close() }()
+
+		writer := s.writeSteadily(followers[0])
+		defer writer.stop()
+		s.setLines(old, sim.Line{Delay: 50 * time.Millisecond})
+		s.await(toMoveLeader, "another leader", func() bool {
+			read := &pb.RangeRequest{Key: put.Key, Serializable: true}
+			membertest.Must(t, membertest.ErrorOf(pb.NewKVClient(client).Range(s.clientsCtx, read)))
+			time.Sleep(time.Second)
+			leader := s.leader()
+			return leader != nil && leader != old
+		})
+	})
+}
