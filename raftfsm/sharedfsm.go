@@ -86,8 +86,9 @@ func (s *sharedFSM) confirmLogged() {
 	defer func() { <-s.turn }()
 	for len(s.ahead) > 0 && s.fsm.haltErr == nil {
 		l := new(raft.Log)
-		if err := s.logs.GetLog(s.ahead[0].last, l); err != nil {
-			return // the batch waits for raft
+		err := s.logs.GetLog(s.ahead[0].last, l)
+		if err != nil || !bytes.Equal(hashOfEntry(l), s.ahead[0].hash) {
+			return // the batch waits for raft: a leader that is deposed may still have an entry of its own there
 		}
 		s.confirmFetched(l)
 	}
