@@ -23,7 +23,7 @@ func TestWayOutOfLostAuth(test *testing.T) {
 	t.must(os.WriteFile(filepath.Join(m.dataDir, "limpet.db.auth"), []byte(mark), 0o600))
 
 	m.launch()
-	m.waitForLine("only the owner is served")
+	m.waitForLine("the client ports stay closed")
 	m.command("put", "owner", "writes")
 
 	var doctor struct {

@@ -50,7 +50,8 @@ const k3sUser = "k3s"
 // name is the member's name in the text.
 func AuthLostFinding(c *Config, rules *auth.Rules, name string) finding.Finding {
 	f := finding.AuthLost.New("Authentication is off in the new data, but may have been on before. Any client " +
-		"could then read and change all keys. So only the owner is served, at a socket, on " + name + ".")
+		"could then read and change all keys. So the client ports stay closed on " + name + ", " +
+		"where only sudo limpet works.")
 	f.Remedy = "To serve without authentication, run `sudo rm " + shell.Word(absolute(c.DataDir, authmark.FileName)) +
 		"` on each such node. To turn it on, run this on one of them, and then add the other users:"
 	if c.K3s {
