@@ -22,7 +22,7 @@ What has gone wrong?
 
     something was deleted or changed    sudo limpet revert
     the only node or all nodes died     limpet help failed-node/all-nodes-are-lost
-    one node or card of several died    limpet help failed-node/replace-a-board
+    one node or card of several died    limpet help failed-node/replace-a-node
     two of three nodes died: no quorum  limpet help failed-node/recover-from-a-lost-quorum
     the database is damaged             limpet help failed-node/a-damaged-database
 

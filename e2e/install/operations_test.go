@@ -33,7 +33,7 @@ func TestOperations(t *testing.T) {
 	r := newReader(t, 3, 1)
 	r.installThree()
 	r.swap(1)
-	r.follow("failed-node.md", "", "Replace a board")
+	r.follow("failed-node.md", "", "Replace a node")
 	r.boards[1].waitValue("before", "the disaster")
 	r.follow("failed-node.md", "Recover from a lost quorum")
 	r.follow("operations.md")
@@ -45,7 +45,7 @@ func TestSnapshots(t *testing.T) {
 	r.installThree()
 	r.follow("snapshots.md", "Take a snapshot yourself")
 	r.follow("restore.md", "Go back to an earlier state")
-	r.follow("reference.md", "Restore on three boards at once")
+	r.follow("reference.md", "Restore on three nodes at once")
 }
 
 // TestBoardDiedBesideWitness replaces one of two boards that share a folder for their backup, and restores both.
@@ -62,7 +62,7 @@ func TestBoardDiedBesideWitness(t *testing.T) {
 
 	r.swap(1)
 	r.boards[1].Must(mountNAS)
-	r.follow("failed-node.md", "", "Replace a board")
+	r.follow("failed-node.md", "", "Replace a node")
 	checkSays(t, r.boards[1].Must("id -u limpet"), "800")
 
 	first.Must("limpet snapshot save --dir /var/lib/limpet/snapshots")

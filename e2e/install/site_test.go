@@ -111,7 +111,7 @@ func (s *site) loseEachMachine() {
 func (s *site) loseOneCard() {
 	s.t.Helper()
 	s.swap(1)
-	s.follow("failed-node.md", "Replace a board")
+	s.follow("failed-node.md", "Replace a node")
 	s.checkServes(nil)
 }
 

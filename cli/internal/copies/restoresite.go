@@ -58,7 +58,7 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 			"see limpet help failed-node. %s", running[0].Names(), force)
 	case len(sight.Untrusted) > 0:
 		return fmt.Errorf("a limpet with another token runs at %s, where a member of this cluster was. If the cluster "+
-			"still runs, no restore is needed: see limpet help failed-node/replace-a-board. %s",
+			"still runs, no restore is needed: see limpet help failed-node/replace-a-node. %s",
 			sight.Untrusted[0], force)
 	}
 	return nil

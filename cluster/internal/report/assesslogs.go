@@ -43,7 +43,7 @@ func AssessLogs(r *Report, ends []LogEnd) {
 		strings.Join(damaged, " and "), strings.Join(all, ", "), best.Name)
 	remedy := "First start all other nodes and any witness. If this finding stays for a minute, stop limpet on all " +
 		"nodes, run the command below on " + best.Name + ", and start limpet there. " +
-		"Then replace the others; see limpet help failed-node/replace-a-board."
+		"Then replace the others; see limpet help failed-node/replace-a-node."
 	command := cmp.Or(best.Salvage, "limpet check --salvage")
 	r.add(finding.LogsDamaged.Advise(remedy).Run(command).About(best.Name, text))
 }
