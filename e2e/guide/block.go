@@ -41,7 +41,7 @@ var (
 
 var (
 	// boardLine is the line above a block that names the board for its commands.
-	boardLine = regexp.MustCompile(`^\*\*On (board[1-3]|board2 and board3|each board|` +
+	boardLine = regexp.MustCompile(`^\*\*On (board[1-3]|board2 and board3|each board|each node|` +
 		`the (?:laptop|NAS|agent|spare machine))(?:, [^*]+)?:\*\*$`)
 	// hiddenLine marks the place of a hidden section in a document.
 	hiddenLine = regexp.MustCompile(`^<!-- test: (.+) -->$`)
@@ -127,7 +127,7 @@ func parse(file, text string, sections map[string][]Block) ([]Block, error) {
 				return nil, fmt.Errorf("%s: the fence has %q; want one of %q, and after sh one of %q", open.Name(), fence, languages, runs)
 			}
 			if board := boardLine.FindStringSubmatch(above); board != nil {
-				open.Where = strings.Replace(board[1], "each board", "boards", 1)
+				open.Where = strings.NewReplacer("each board", "boards", "each node", "boards").Replace(board[1])
 			}
 		case ok:
 			all = append(all, *open)

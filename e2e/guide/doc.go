@@ -4,7 +4,7 @@
 // them. Guides for one board have no such line:
 //
 //	**On board2:**                      one of board1 to board3; more words may follow after a comma
-//	**On each board:**                  all three
+//	**On each board:**                  all three; **On each node:** means the same
 //	**On the laptop:**, **On the NAS:** in the tutorials only, like the other names in boardLine
 //
 // The word after the language says how tests run them:
