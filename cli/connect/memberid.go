@@ -2,10 +2,13 @@ package connect
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"os"
+	"slices"
 
 	"github.com/urfave/cli/v2"
 
@@ -19,11 +22,37 @@ const maxMetricsBytes = 8 << 20
 
 var serverIDMetric = lazy.Regexp(`(?m)^etcd_server_id\{server_id="([0-9a-f]+)"`)
 
-// memberAt returns the ID of the member at an endpoint. All releases and etcd have it in their metrics, which need
-// neither a login nor a quorum. A member that is starting has no metrics yet, but gives its report to everyone.
+// memberAt returns the ID of the member at an endpoint. It asks over HTTP first, which needs no login.
 func (mc *Client) memberAt(ctx context.Context, endpoint string) (string, error) {
+	if why := dialError(endpoint); why != nil {
+		return "", &NotListeningError{endpoint, why, mc.Remedy}
+	}
+	probe := *mc
+	probe.listening = map[string]bool{endpoint: true, mc.httpEndpoint: true} // so it waits for no member to start
+
 	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
 	defer cancel()
+	id, err := probe.memberOverHTTP(ctx, endpoint)
+	if err == nil || ctx.Err() != nil || isForeignCertificate(err) {
+		return id, err
+	}
+
+	// HTTP may have a port of its own, or refuse this host name.
+	client, err := probe.EtcdClient(endpoint)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = client.Close() }()
+	status, err := client.Status(ctx, endpoint)
+	if err != nil {
+		return "", mc.Explain(endpoint, err)
+	}
+	return datadir.FormatID(status.Header.MemberId), nil
+}
+
+// memberOverHTTP reads the ID in the metrics, which all releases and etcd have. A member that is starting has none yet,
+// but gives its report to everyone.
+func (mc *Client) memberOverHTTP(ctx context.Context, endpoint string) (string, error) {
 	client, req, err := mc.HTTPRequest(ctx, endpoint, "/metrics")
 	if err != nil {
 		return "", err
@@ -34,10 +63,7 @@ func (mc *Client) memberAt(ctx context.Context, endpoint string) (string, error)
 	}
 	defer func() { _ = resp.Body.Close() }()
 
-	metrics, err := io.ReadAll(io.LimitReader(resp.Body, maxMetricsBytes))
-	if err != nil {
-		return "", err
-	}
+	metrics, _ := io.ReadAll(io.LimitReader(resp.Body, maxMetricsBytes)) // without the ID, the report decides
 	if found := serverIDMetric().FindSubmatch(metrics); found != nil {
 		return string(found[1]), nil
 	}
@@ -49,39 +75,53 @@ func (mc *Client) memberAt(ctx context.Context, endpoint string) (string, error)
 	return report.Member, nil
 }
 
+func isForeignCertificate(err error) bool {
+	return errors.As(err, new(*tls.CertificateVerificationError))
+}
+
+// removingCommands has the last word of each command with a target that removes something.
+var removingCommands = []string{"leave", "remove", "del", "compact", "revert"}
+
 // checkOneTarget refuses a command that removes something if it has two targets that differ: dir, and the one URL in
 // LIMPET_ENDPOINTS. The variable won up to v0.9.0, and the directory wins since, so a script may mean either.
 // A list of URLs, or a variable of etcdctl, comes from a profile, and names no target.
 func checkOneTarget(c *cli.Context, dir string) error {
-	isNamed := len(cmdline.SplitList(os.Getenv("LIMPET_ENDPOINTS"))) == 1 && !cmdline.IsOnCommandLine(c, "endpoints")
-	if dir == "" || !isNamed {
+	urls := cmdline.SplitList(os.Getenv("LIMPET_ENDPOINTS"))
+	hasTwo := dir != "" && len(urls) == 1 && !cmdline.IsOnCommandLine(c, "endpoints")
+	if !hasTwo || !slices.Contains(removingCommands, c.Command.Name) {
 		return nil
 	}
 	id, err := datadir.ReadIdentity(dir)
 	if err != nil {
 		return nil // it names no member
 	}
+
+	// The URL may need the certificates of the variables, or those of the token.
 	named, err := NewRemoteClient(c, "endpoints", "")
 	if err != nil {
-		return ExplainVariables(c, err)
+		named = &Client{Endpoints: urls, Timeout: c.Duration("timeout")}
 	}
-	if named.TLS == nil && named.needsTLS() {
-		_ = named.useTokenOf(dir) // without a token, the system's authorities are trusted
-	}
-
-	endpoint := named.Endpoints[0]
-	switch c.Command.Name {
-	case "leave": // a member that does not answer may be the one that is meant
-		if reached, _ := named.memberAt(c.Context, endpoint); reached == id.MemberID {
-			return nil
-		}
-	case "del", "compact", "remove": // all members of a cluster are one target
-		if r, err := fetchReportFrom(c.Context, named, http.MethodGet, endpoint); err != nil || r.Cluster == id.ClusterID {
-			return nil
-		}
-	default:
+	withToken := *named
+	_ = withToken.useTokenOf(dir) // a member may have none
+	if named.isSameTarget(c, id) || withToken.isSameTarget(c, id) {
 		return nil
 	}
-	return fmt.Errorf("LIMPET_ENDPOINTS names %s, which does not answer as the member in %s. Give --endpoints to use "+
-		"that address, or unset the variable to use the directory. Nothing was changed", endpoint, dir)
+	return cmdline.NewUsageError(fmt.Errorf("LIMPET_ENDPOINTS names %s, which does not answer as the member in %s. "+
+		"Give --endpoints to use that address, or unset the variable to use the directory. Nothing was changed",
+		urls[0], dir))
+}
+
+// isSameTarget reports whether the first endpoint is the member id for limpet member leave, or in its cluster for the
+// other commands. For these, an endpoint that gives no answer counts, since the command would have failed there.
+func (mc *Client) isSameTarget(c *cli.Context, id datadir.Identity) bool {
+	if c.Command.Name == "leave" {
+		reached, _ := mc.memberAt(c.Context, mc.Endpoints[0])
+		return reached == id.MemberID
+	}
+
+	report, err := fetchReportFrom(c.Context, mc, http.MethodGet, mc.Endpoints[0])
+	if err != nil {
+		return !isForeignCertificate(err)
+	}
+	return report.Cluster == id.ClusterID
 }

@@ -166,13 +166,18 @@ func TestTwoTargets(t *testing.T) {
 	for _, url := range []string{s.members[2].clientURL, other.clientURL, "https://127.0.0.1:1"} {
 		naming(url).refuses("LIMPET_ENDPOINTS names "+url, s.typed("member", "leave")...)
 	}
-	for _, line := range []string{"del key", "compact --force", "member remove m3"} {
-		naming(other.clientURL).refuses("LIMPET_ENDPOINTS names", s.typed(strings.Fields(line)...)...)
+	for _, url := range []string{other.clientURL, startSite(t, 1, "https").clientURL} {
+		for _, line := range []string{"del key", "compact --force", "member remove m3", "revert key --rev 1 --yes"} {
+			naming(url).refuses("LIMPET_ENDPOINTS names", s.typed(strings.Fields(line)...)...)
+		}
 	}
 	wantSame(t, before, s.state())
 	wantSame(t, otherBefore, other.state())
 
 	naming(s.members[2].clientURL).works(s.typed("del", "key")...)
-	naming(s.members[2].clientURL).await("has left", s.members[2].typed("member", "leave")...)
+	withoutScheme := strings.TrimPrefix(s.members[2].clientURL, "https://")
+	stale := newShell(t, "LIMPET_ENDPOINTS="+withoutScheme, "ETCDCTL_CACERT=/gone")
+	stale.works(s.typed("snapshot", "save")...)
+	stale.await("has left", s.members[2].typed("member", "leave")...)
 	wantNoText(t, s.ask("member", "list"), "m3")
 }

@@ -33,6 +33,14 @@ for scheme in http https; do
 	wait $!
 done
 
+about container with a port for HTTP
+ip netns exec container limpet server --name http --data-dir /srv/http --listen-client-http-urls http://0.0.0.0:2381 \
+	--listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://192.0.2.2:2379 &
+await limpet get who --endpoints http://192.0.2.2:2379
+same saved http
+kill $!
+wait $!
+
 about blank lists
 export LIMPET_CORS=,
 works starts --data-dir cors "${beside[@]}"
