@@ -8,7 +8,7 @@ import (
 	"limpet/server"
 )
 
-func TestCheckCertificates(t *testing.T) {
+func TestCheckSecrets(t *testing.T) {
 	ca := certtest.NewCA(t, "ca")
 	pair, other := ca.Issue(certtest.Leaf{}), ca.Issue(certtest.Leaf{})
 	for name, c := range map[string]struct {
@@ -20,6 +20,9 @@ func TestCheckCertificates(t *testing.T) {
 		"another key":     {func(c *server.Config) { c.ClientTLS.Key = other.KeyFile }, other.KeyFile},
 		"a damaged list":  {func(c *server.Config) { c.ClientTLS.CRL = pair.KeyFile }, "revocation list"},
 		"between members": {func(c *server.Config) { c.TokenFile, c.PeerTLS.Cert = "/token", "/typo" }, "/typo"},
+		"a token file":    {func(c *server.Config) { c.TokenFile = "/typo" }, "/typo"},
+		"a damaged token": {func(c *server.Config) { c.TokenFile = pair.CertFile }, ""},
+		"a key for JWTs":  {func(c *server.Config) { c.Login.Token = "jwt,sign-method=RS256,pub-key=/typo" }, "/typo"},
 		"limpet's own":    {func(c *server.Config) { c.AutoTLS, c.ClientTLS.Cert, c.ClientTLS.Key = true, "", "" }, ""},
 		"a file that is not used": {
 			func(c *server.Config) { c.ListenClientURLs, c.ClientTLS.Cert = nil, "/typo" }, "",
@@ -30,7 +33,7 @@ func TestCheckCertificates(t *testing.T) {
 		cfg.ClientTLS.Cert, cfg.ClientTLS.Key = pair.CertFile, pair.KeyFile
 		c.change(&cfg)
 
-		err := CheckCertificates(cfg)
+		err := CheckSecrets(cfg)
 		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}
