@@ -53,9 +53,12 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 		delete(values, name)
 	}
 
-	maps.DeleteFunc(values, func(key string, v yaml.Node) bool {
-		return hasAnchor(&v) && cmdline.Nearest(key, knownKeys(Settings())) == "" // it is there for its aliases
-	})
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if v := values[key]; hasAnchor(&v) && cmdline.Nearest(key, knownKeys(Settings())) == "" {
+			r.warn("unknown key in the configuration file; only its anchors have an effect", "key", key)
+			delete(values, key)
+		}
+	}
 	r.ConfigFile, r.unknownKeys = file, slices.Sorted(maps.Keys(values))
 	r.warnOfReadableSecrets()
 	return nil
@@ -66,13 +69,15 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 func (r *Reader) textOfKey(v *yaml.Node, f cli.Flag) string {
 	v = cmp.Or(v.Alias, v)
 	name, text := f.Names()[0], ValueText(v, f)
-	isEmptyRestriction := settings.AllowList.AppliesTo(name) && len(v.Content) > 0 && text == ""
+	isOneValue := !flagvalue.HelpSays(f, flagvalue.List)
+	opensIfEmpty := settings.AllowList.AppliesTo(name) || settings.Access.AppliesTo(name) && isOneValue
+	isEmptyRestriction := opensIfEmpty && len(v.Content) > 0 && text == ""
 
 	switch {
 	case settings.Ignored.AppliesTo(name):
 	case hasMapping(v), isEmptyRestriction:
 		r.noteMisread(name + " has an item that is empty or a mapping, and is ignored: write each item as text")
-	case v.Kind == yaml.SequenceNode && len(v.Content) != 1 && !flagvalue.HelpSays(f, flagvalue.List):
+	case v.Kind == yaml.SequenceNode && len(v.Content) != 1 && isOneValue:
 		r.noteMisread(name + " is a list, but takes one value: give one")
 	case lacksUnit(v, f):
 		r.noteMisread(name + " has no unit, so its default is used: add one, as in 90s or 1h")

@@ -35,6 +35,7 @@ var misreadFiles = []struct{ text, flag, want string }{
 	{"backup: s3://a/x, s3://b/y\n", "backup", "s3://a/x, s3://b/y"},
 	{"snapshot-dir: [/a, /b]\n", "snapshot-dir", "/a,/b"},
 	{"trusted-ca-file: []\n", "trusted-ca-file", ""},
+	{"trusted-ca-file: ['']\n", "trusted-ca-file", ""},
 	{"client-cert-allowed-cn:\n  - CN: k3s\n", "client-cert-allowed-cn", ""},
 	{"client-cert-allowed-cn:\n  - root\n  - system: node\n", "client-cert-allowed-cn", "root"},
 	{"client-cert-allowed-cn:\n  - # k3s\n", "client-cert-allowed-cn", ""},
@@ -112,8 +113,6 @@ func TestFilesThatAreReadWhole(t *testing.T) {
 		{"name: &n a\ndata-dir: *n\n", "data-dir", "a"},
 		{"<<: {data-dir: /d}\n", "data-dir", "/d"},
 		{"cipher-suites: ['']\n", "cipher-suites", ""},
-		{"x-disk: &d /d\ndata-dir: *d\n", "data-dir", "/d"},
-		{"shared: {tls: &t {cert-file: /c}}\nclient-transport-security: *t\n", "cert-file", "/c"},
 	} {
 		cfg, notes, err := readServerFlags(t, "--config-file", writeFile(t, "f", c.text))
 		if got := valueOf(cfg, c.flag); err != nil || got != c.want || len(notes) > 0 {
@@ -136,6 +135,18 @@ func TestUnknownKeysAreInTheFinding(t *testing.T) {
 	want := []string{"the key socket-options.reuse is unknown", "the key some-day is unknown"}
 	if got := *settings.MisreadOf(&cfg); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestKeysWithAnchorsAreOnlyLogged(t *testing.T) {
+	cleanEnv(t)
+	for _, text := range []string{
+		"x-file: &f /c\ncert-file: *f\n", "shared: {tls: &t {cert-file: /c}}\nclient-transport-security: *t\n",
+	} {
+		cfg, notes, err := readServerFlags(t, "--config-file", writeFile(t, "f", text))
+		if err != nil || cfg.ClientTLS.Cert != "/c" || len(notes) != 1 || len(*settings.MisreadOf(&cfg)) > 0 {
+			t.Errorf("%q: got %v and the notes %q, want one note, and no finding", text, err, notes)
+		}
 	}
 }
 
