@@ -28,6 +28,7 @@ func EtcdctlCommand() *cli.Command {
 		Usage:           "run the built-in etcdctl, with all its commands and flags",
 		ArgsUsage:       "COMMAND …",
 		SkipFlagParsing: true,
+		HideHelpCommand: true, // etcdctl has its own
 		Action: func(c *cli.Context) error {
 			warnOfAuthEnable(c.Context, c.App.ErrWriter, c.Args().Slice())
 			if code := RunEtcdctl(c.Args().Slice()); code != 0 {
