@@ -127,7 +127,7 @@ func TestOwnEtcdctl(t *testing.T) {
 	m.typeLine("sh install.sh")
 	m.Must("ln -sf /usr/local/bin/limpet /usr/local/bin/etcdctl") // as up to v0.10.0
 	m.typeLine("sh install.sh")
-	checkSays(t, m.Must("etcdctl put a b && etcdctl help"), "OK", "snapshot save")
+	checkSays(t, m.Must("etcdctl put a b && etcdctl help"), "OK", "move-leader")
 
 	m.Must("systemctl stop limpet && cp /bin/echo /usr/local/bin/etcdctl && cmp /root/here/limpet /usr/local/bin/limpet")
 	m.typeLine("sh install.sh")

@@ -161,8 +161,9 @@ func TestTwoOfThreeWait(t *testing.T) {
 	first.Must("rm /var/lib/limpet/limpet.db.auth")
 	first.waitOutput(anonymousWrite(first), `"revision"`)
 	first.waitOutput(`limpet status | grep -c 'voter  *waiting\|leader  *waiting'`, "2")
-	first.waitDiagnosis("no spare member", func(d diagnosis) bool {
-		return d.has("next-loss") && !d.has("survives-loss")
+	first.waitDiagnosis("one finding, and no spare member", func(d diagnosis) bool {
+		namesBoth := strings.Contains(d.find("auth-lost").Text, others[0].Name()+" and "+others[1].Name())
+		return namesBoth && !d.has("next-loss") && !d.has("survives-loss")
 	})
 	checkSays(t, first.typeRefused("sudo limpet member can-stop"), others[0].Name(), others[1].Name())
 	others[0].Must("limpet member can-stop")
