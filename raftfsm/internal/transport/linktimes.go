@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -21,6 +22,7 @@ const (
 type linkTimes struct {
 	heartbeats, writes recentTimes // writes are calls with entries
 	poorUntil          time.Time
+	shortestEver       time.Duration // of all heartbeats
 }
 
 // NoteRoundTrip records the duration of a heartbeat.
@@ -28,6 +30,7 @@ func (p *Peer) NoteRoundTrip(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.link.heartbeats.note(took)
+	p.link.shortestEver = min(cmp.Or(p.link.shortestEver, took), took)
 
 	shortest := p.link.heartbeats.shortest()
 	isDistant := shortest >= longRoundTrip && p.link.heartbeats.count >= 3 // the first ones wait for a connection
@@ -56,6 +59,14 @@ func (p *Peer) shortestRoundTrip() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.link.heartbeats.shortest()
+}
+
+// queueTime returns how much longer the newest heartbeat has taken than the shortest one ever. A heartbeat needs no
+// disk, so it has waited on the link. In a queue that never empties, all recent ones have waited.
+func (p *Peer) queueTime() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.link.heartbeats.last() - p.link.shortestEver
 }
 
 // needsWindow reports whether the member answers over a poor link. On other links, single calls cost less CPU time.
@@ -95,6 +106,8 @@ func (r *recentTimes) note(took time.Duration) {
 	r.newest[r.count%timesKept] = took
 	r.count++
 }
+
+func (r *recentTimes) last() time.Duration { return r.newest[(r.count+timesKept-1)%timesKept] }
 
 func (r *recentTimes) shortest() time.Duration { return slices.Min(r.kept()) }
 
