@@ -164,7 +164,7 @@ func TestPastOfOneKeyReadsFewObjects(t *testing.T) {
 		t.Errorf("got revision %d of %d and %v, want %d of %d", rev, at, err, st.rev, st.time.UnixMilli())
 	}
 	got, err := c.keysAt(l, st.rev, sqlstore.Span{Key: "k", Single: true})
-	if err != nil || !maps.Equal(got, st.keys) || c.place.requests > readAhead+2 {
+	if err != nil || !maps.Equal(got, st.keys) || c.place.requests > 10 {
 		t.Errorf("got %v and %v with %d requests, want %v", got, err, c.place.requests, st)
 	}
 }

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"limpet/sqlstore"
 	"limpet/testtime"
 )
 
@@ -238,5 +240,45 @@ func TestVerifyDuringPruning(t *testing.T) {
 	check(t, errors.Join(c.members[0].removeGeneration(t.Context(), l.name, 1, nil), l.Verify(t.Context())))
 	if s := l.Summary(); len(s.Problems) > 0 || len(s.Generations) != 1 {
 		t.Errorf("got %+v", s)
+	}
+}
+
+// distantPlace answers each read after a second. It records the most bytes that were on their way.
+type distantPlace struct {
+	*memoryPlace
+	open, mostOpen int64 // guarded by mu
+}
+
+func (p *distantPlace) Read(ctx context.Context, name string, limit int64) ([]byte, error) {
+	p.addOpen(limit)
+	defer p.addOpen(-limit)
+	time.Sleep(time.Second)
+	return p.memoryPlace.Read(ctx, name, limit)
+}
+
+func (p *distantPlace) addOpen(bytes int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open += bytes
+	p.mostOpen = max(p.mostOpen, p.open)
+}
+
+func TestLargeObjectsAreReadInBoundedMemory(t *testing.T) {
+	const valueBytes = 400 << 10
+	c := newTestCluster(t, 1)
+	value, random := make([]byte, valueBytes), rand.NewChaCha8([32]byte{})
+	for range 30 {
+		_, _ = random.Read(value) // it cannot fail
+		c.put("k", string(value))
+		c.ship()
+	}
+
+	l, place := c.line(), &distantPlace{memoryPlace: c.place}
+	l.place = place
+	testtime.Simulate(t, func(t *testing.T) {
+		check(t, l.readOverlapped(t.Context(), l.objects.sorted(), func(int, []sqlstore.Update) error { return nil }))
+	})
+	if place.mostOpen > readAheadBytes+valueBytes {
+		t.Errorf("%d bytes were on their way, want about %d at most", place.mostOpen, readAheadBytes)
 	}
 }

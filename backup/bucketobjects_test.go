@@ -105,6 +105,34 @@ func TestKeyThatGets403ForMissingObjects(t *testing.T) {
 	})
 }
 
+// TestRestoreOfSmallObjectsTakesFewRoundTrips restores three hours of an idle k3s, and counts in simulated time.
+func TestRestoreOfSmallObjectsTakesFewRoundTrips(t *testing.T) {
+	const objects, roundTrip = 1080, 100 * time.Millisecond
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		b := newRemoteBucket(t, network)
+		site := backuptest.StartSite(t, 0xabc, archive.Config{Place: b.Bucket, Generation: 24 * time.Hour})
+		for i := range objects {
+			site.Put("lease", incompressible(byte(i), 600))
+			time.Sleep(10 * time.Second)
+		}
+		site.Stop()
+
+		network.SetLine(b.board, b.store, sim.Line{Delay: roundTrip / 2})
+		network.SetLine(b.store, b.board, sim.Line{Delay: roundTrip / 2})
+		lines, err := archive.Lines(t.Context(), b.place)
+		must(t, err)
+		began := time.Now()
+		m, err := lines[0].Restore(t.Context(), archive.Target{}, filepath.Join(sim.TempDir(t), "limpet.db"))
+		must(t, err)
+
+		got := int(time.Since(began) / roundTrip)
+		t.Logf("%d round trips", got)
+		if want := objects / 20; got > want || m.Revision <= objects {
+			t.Errorf("got revision %d after %d round trips, want all changes after at most %d", m.Revision, got, want)
+		}
+	})
+}
+
 // incompressible returns n bytes that depend on seed.
 func incompressible(seed byte, n int) []byte {
 	data := make([]byte, n)
