@@ -18,6 +18,9 @@ import (
 // the output in that of keys. So each such batch may have to read all objects again.
 func valueBytes() int64 { return min(memory.Limit()/8, 16<<20) }
 
+// objectCacheBytes returns how much of a backup stays in memory, for a command that reads the same objects again.
+func objectCacheBytes() int64 { return min(memory.Limit()/8, 64<<20) }
+
 func (r keyRange) span() sqlstore.Span {
 	end, single := sqlstore.End([]byte(r.key), []byte(r.end))
 	return sqlstore.Span{Key: r.key, End: end, Single: single}

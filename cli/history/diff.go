@@ -61,6 +61,7 @@ func diffKeys(c *cli.Context, h *historyClient, args []string) (n int, err error
 		keys = prefixRange(args[2])
 	}
 	h.needsNoMember = !slices.Contains(args[:2], "now")
+	h.cacheBytes = objectCacheBytes() // both states and their values are in the same objects
 	var states [2]*state
 	now := time.Now()
 	for i, text := range args[:2] {
