@@ -105,13 +105,13 @@ func eachDifference(ctx context.Context, from, to *state, r keyRange, fn func(di
 		if len(keys) == 0 || err != nil {
 			return err
 		}
-		before, after := valueIterator{state: from, rest: keys}, valueIterator{state: to, rest: keys}
+		before, after := from.Values(ctx, keys), to.Values(ctx, keys)
 		for range keys {
 			d := difference{sign: '~'}
-			if d.before, err = before.next(ctx); err != nil {
+			if d.before, err = before(); err != nil {
 				return err
 			}
-			if d.after, err = after.next(ctx); err != nil {
+			if d.after, err = after(); err != nil {
 				return err
 			}
 			switch {

@@ -31,6 +31,7 @@ type historyClient struct {
 	etcd        *clientv3.Client // for all endpoints; made when it is needed, since a login costs the member time
 	answeredBy  string           // the endpoint that has answered; "": none yet
 	loginTokens map[string]string
+	keysPerTxn  int // see memberKeys.values
 
 	flags      *cli.Context
 	backup     *pastBackup // nil until it is needed
@@ -54,7 +55,7 @@ func historyFlags(flags ...cli.Flag) []cli.Flag {
 func historySubcommand(cmd *cli.Command, minArgs, maxArgs int, do func(*cli.Context, *historyClient, []string) error) *cli.Command {
 	cmd.OnUsageError = cmdline.OnUsageError
 	cmd.Action = program.WithArguments(minArgs, maxArgs, func(c *cli.Context, args []string) error {
-		h := &historyClient{local: c.Bool("local"), loginTokens: map[string]string{}, flags: c}
+		h := &historyClient{local: c.Bool("local"), loginTokens: map[string]string{}, keysPerTxn: maxTxnKeys, flags: c}
 		if h.Client, h.noClient = connect.NewClient(c); h.noClient != nil {
 			if !h.onlyBackup() {
 				return h.noClient

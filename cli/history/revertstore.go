@@ -91,8 +91,8 @@ func (r runningCluster) Keys(ctx context.Context, key, end string) ([]*mvccpb.Ke
 	return r.newest().Keys(ctx, key, end)
 }
 
-func (r runningCluster) EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
-	return r.newest().EachValue(ctx, keys, fn)
+func (r runningCluster) Values(ctx context.Context, keys []string) func() (*mvccpb.KeyValue, error) {
+	return r.newest().Values(ctx, keys)
 }
 
 func (r runningCluster) HasLease(ctx context.Context, id int64) (bool, error) {

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	"limpet/api/keyhistory"
 	"limpet/internal/revtime"
@@ -90,7 +92,8 @@ func (h *historyClient) stateAtRevision(ctx context.Context, rev int64, scope ke
 	return h.memberState(keyhistory.Moment{Revision: rev}, scope), nil
 }
 
-// memberState returns the keys at a revision without asking for it. Revision 0 is the one at the first read.
+// memberState returns the keys at a revision without asking for it. Revision 0 is the newest one, until a
+// page of keys is read.
 func (h *historyClient) memberState(m keyhistory.Moment, scope keyRange) *state {
 	s := &state{Moment: m, h: h, scope: scope}
 	s.source = memberKeys{h, &s.Revision}
@@ -133,20 +136,23 @@ func (s *state) eachKey(ctx context.Context, r keyRange, withValues bool, fn fun
 	}
 }
 
-// EachValue calls fn for those of the keys that exist, in the given order. With a backup, one call for many keys is
-// much faster than a call for each.
-func (s *state) EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
-	values := valueIterator{state: s, rest: keys}
-	for range keys {
-		kv, err := values.next(ctx)
-		if kv != nil {
-			err = fn(kv)
+// Values returns a function that returns the next of the keys at each call; nil if that does not exist. It reads many
+// keys at once.
+func (s *state) Values(ctx context.Context, keys []string) (next func() (*mvccpb.KeyValue, error)) {
+	var page []*mvccpb.KeyValue
+	return func() (*mvccpb.KeyValue, error) {
+		if len(page) == 0 {
+			err := s.ask(ctx, func() (err error) {
+				page, err = s.source.values(ctx, keys)
+				return err
+			})
+			if err != nil {
+				return nil, err
+			}
+			keys = keys[len(page):]
 		}
-		if err != nil {
-			return err
-		}
+		return takeFirst(&page), nil
 	}
-	return nil
 }
 
 // keyIterator reads the keys of a range in order, a page at a time.
@@ -191,28 +197,6 @@ func takeFirst(page *[]*mvccpb.KeyValue) *mvccpb.KeyValue {
 	return kv
 }
 
-// valueIterator reads the values of a list of keys.
-type valueIterator struct {
-	state *state
-	rest  []string
-	page  []*mvccpb.KeyValue
-}
-
-// next returns the next key of the list; nil if that does not exist.
-func (it *valueIterator) next(ctx context.Context) (*mvccpb.KeyValue, error) {
-	if len(it.page) == 0 {
-		err := it.state.ask(ctx, func() (err error) {
-			it.page, err = it.state.source.values(ctx, it.rest)
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-		it.rest = it.rest[len(it.page):]
-	}
-	return takeFirst(&it.page), nil
-}
-
 // How many keys are read from a member at once. A value may have a megabyte or more. For each page, the member counts
 // the rest of the range, so small pages are slow in a large store.
 const (
@@ -220,10 +204,16 @@ const (
 	valuesPerPage = 64
 )
 
+// These bound a transaction that reads single keys.
+const (
+	maxTxnKeys  = 128     // the default of --max-txn-ops
+	maxTxnBytes = 4 << 20 // of its answer
+)
+
 // memberKeys is the keySource of a member's history.
 type memberKeys struct {
 	h   *historyClient
-	rev *int64 // if it is 0, the first read sets it
+	rev *int64 // if it is 0, the first page sets it
 }
 
 func (m memberKeys) page(ctx context.Context, r keyRange, withValues bool) ([]*mvccpb.KeyValue, bool, error) {
@@ -241,10 +231,50 @@ func (m memberKeys) page(ctx context.Context, r keyRange, withValues bool) ([]*m
 	return resp.Kvs, resp.More, nil
 }
 
+// values reads many keys in one transaction. That may have too many operations for the member, or too many bytes for
+// the memory or the link. So after any error, later transactions have half as many keys. The first key is then read
+// alone, which also returns an error that has another cause.
 func (m memberKeys) values(ctx context.Context, keys []string) ([]*mvccpb.KeyValue, error) {
-	found, _, err := m.page(ctx, keyRange{key: keys[0]}, true)
-	if len(found) == 0 {
-		found = append(found, nil)
+	if n := min(len(keys), m.h.keysPerTxn); n > 1 {
+		if found, err := m.readTogether(ctx, keys[:n]); err == nil {
+			return found, nil
+		}
+		m.h.keysPerTxn = n / 2
 	}
-	return found, err
+
+	m.rev = new(*m.rev) // a revision of 0 stays, so that no compaction overtakes a long list of keys
+	found, _, err := m.page(ctx, keyRange{key: keys[0]}, true)
+	return []*mvccpb.KeyValue{firstOrNil(found)}, err
+}
+
+func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*mvccpb.KeyValue, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, m.h.Timeout)
+	defer cancel()
+	client, err := m.h.sharedEtcdClient()
+	if err != nil {
+		return nil, err
+	}
+
+	txn := new(pb.TxnRequest)
+	for _, key := range keys {
+		get := &pb.RangeRequest{Key: []byte(key), Revision: *m.rev, Serializable: m.h.local}
+		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
+	}
+	// The client's own Txn accepts an answer of any size.
+	resp, err := pb.NewKVClient(client.ActiveConnection()).Txn(ctx, txn, grpc.MaxCallRecvMsgSize(maxTxnBytes))
+	if err != nil {
+		return nil, err
+	}
+
+	for _, answer := range resp.Responses {
+		found = append(found, firstOrNil(answer.GetResponseRange().GetKvs()))
+	}
+	return found, nil
+}
+
+func firstOrNil(found []*mvccpb.KeyValue) *mvccpb.KeyValue {
+	if len(found) == 0 {
+		return nil
+	}
+	return found[0]
 }

@@ -150,8 +150,7 @@ func (h *historyClient) valueAt(ctx context.Context, key string, rev int64) (*mv
 		if err != nil {
 			return nil, 0, err
 		}
-		values := valueIterator{state: s, rest: []string{key}}
-		kv, err := values.next(ctx)
+		kv, err := s.Values(ctx, []string{key})()
 		if kv != nil || err != nil {
 			return kv, at, err
 		}

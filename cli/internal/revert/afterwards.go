@@ -21,11 +21,11 @@ func (p *Plan) LookAfterwards(ctx context.Context) error {
 	if !wait.Sleep(ctx.Done(), WatchTime) {
 		return ctx.Err()
 	}
-	for _, s := range p.Steps {
-		if !s.IsWatched() {
-			continue
-		}
-		kv, err := get(ctx, p.now, s.Key)
+
+	watched := slices.DeleteFunc(slices.Clone(p.Steps), func(s *Step) bool { return !s.IsWatched() })
+	next := p.now.Values(ctx, keysOf(watched))
+	for _, s := range watched {
+		kv, err := next()
 		if err != nil {
 			return err
 		}

@@ -26,10 +26,14 @@ func (p *planner) addInterleaved(ctx context.Context) error {
 			continue
 		}
 		then, err := p.then.Version(ctx, key, base)
-		if err == nil {
-			err = p.add(ctx, key, then, true)
-		}
 		if err != nil {
+			return err
+		}
+		now, err := get(ctx, p.now, key)
+		if err != nil {
+			return err
+		}
+		if err := p.add(ctx, key, then, now); err != nil {
 			return err
 		}
 	}

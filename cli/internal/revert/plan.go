@@ -3,7 +3,6 @@ package revert
 import (
 	"bytes"
 	"context"
-	"maps"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -13,7 +12,7 @@ import (
 const (
 	// MaxSteps is about the number of steps at which a plan ends.
 	MaxSteps = 100_000
-	// keysPerRead is the number of keys whose earlier values are asked for at once.
+	// keysPerRead is the number of keys whose values are asked for at once.
 	keysPerRead = 10_000
 	// maxHeldBytes is the size of the earlier values that a plan keeps, so that a compaction cannot remove them
 	// while the user reads it. Further ones are read again when they are written.
@@ -165,13 +164,7 @@ func (p *planner) isOnlyCounted(s *Step) bool {
 
 // compare adds a step for each key that differs.
 func (p *planner) compare(ctx context.Context) error {
-	existed := map[string]bool{} // the keys whose earlier values have yet to be read, and whether each exists now
-	addExisted := func() error {
-		defer clear(existed)
-		return p.then.EachValue(ctx, slices.Sorted(maps.Keys(existed)), func(then *mvccpb.KeyValue) error {
-			return p.add(ctx, string(then.Key), then, existed[string(then.Key)])
-		})
-	}
+	var created, existed []string // the keys whose values have yet to be read
 	finder := rootFinder{roots: &p.roots}
 	err := p.eachPair(ctx, func(key string, then, now *mvccpb.KeyValue) error {
 		isInside := p.scope.has(key)
@@ -194,22 +187,50 @@ func (p *planner) compare(ctx context.Context) error {
 		case len(p.steps) >= MaxSteps:
 			p.Partial = true
 		case then == nil || p.scope.changeOf(key).isCreation:
-			return p.add(ctx, key, nil, now != nil)
+			created = append(created, key)
 		default:
-			existed[key] = now != nil
+			existed = append(existed, key)
 		}
-		if len(existed) < keysPerRead {
+		if len(created)+len(existed) < keysPerRead {
 			return nil
 		}
-		return addExisted()
+
+		err := p.addAll(ctx, created, existed)
+		created, existed = nil, nil
+		return err
 	})
-	if err == nil {
-		err = p.addInterleaved(ctx)
-	}
 	if err != nil {
 		return err
 	}
-	return addExisted()
+
+	if err := p.addAll(ctx, created, nil); err != nil {
+		return err
+	}
+	if err := p.addInterleaved(ctx); err != nil {
+		return err
+	}
+	return p.addAll(ctx, nil, existed)
+}
+
+// addAll reads the values of keys, and adds their steps. Only the keys in existed have an earlier value.
+func (p *planner) addAll(ctx context.Context, created, existed []string) error {
+	keys := slices.Concat(created, existed)
+	nextNow, nextThen := p.now.Values(ctx, keys), p.then.Values(ctx, existed)
+	for i, key := range keys {
+		var then *mvccpb.KeyValue
+		now, err := nextNow()
+		if err == nil && i >= len(created) {
+			then, err = nextThen()
+		}
+		if err != nil {
+			return err
+		}
+
+		if err := p.add(ctx, key, then, now); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // eachPair calls fn for each key in and around the scope, with its two versions without values. One may be nil.
@@ -238,14 +259,10 @@ func (p *planner) eachPair(ctx context.Context, fn func(key string, then, now *m
 	return err
 }
 
-// add adds the step for a key, unless its value is as it was. then is nil if the key did not exist.
-func (p *planner) add(ctx context.Context, key string, then *mvccpb.KeyValue, existsNow bool) (err error) {
-	var now *mvccpb.KeyValue
-	if existsNow {
-		now, err = get(ctx, p.now, key)
-	}
-	if err != nil || then == nil && now == nil {
-		return err
+// add adds the step for a key, unless its value is as it was. then or now is nil if the key is missing there.
+func (p *planner) add(ctx context.Context, key string, then, now *mvccpb.KeyValue) (err error) {
+	if then == nil && now == nil {
+		return nil
 	}
 	s := p.newStep(then, now)
 	if p.scope.Namespace != "" && key == p.scope.NamespaceKey() {

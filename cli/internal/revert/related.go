@@ -30,7 +30,7 @@ func (p *planner) relateAll(ctx context.Context) error {
 		keys = append(keys, relatedKeys(s)...)
 	}
 	slices.Sort(keys)
-	err := p.then.EachValue(ctx, slices.Compact(keys), func(kv *mvccpb.KeyValue) error {
+	err := eachValue(ctx, p.then, slices.Compact(keys), func(kv *mvccpb.KeyValue) error {
 		p.related.then[string(kv.Key)] = kv
 		return nil
 	})

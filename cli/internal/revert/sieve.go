@@ -88,7 +88,7 @@ func (s *sieve) add(ctx context.Context, kv *mvccpb.KeyValue, at int64) error {
 }
 
 func (s *sieve) flush(ctx context.Context) error {
-	err := s.period.Before.EachValue(ctx, slices.Sorted(maps.Keys(s.unknown)), func(kv *mvccpb.KeyValue) error {
+	err := eachValue(ctx, s.period.Before, slices.Sorted(maps.Keys(s.unknown)), func(kv *mvccpb.KeyValue) error {
 		s.unknown[string(kv.Key)].before = s.scope.Roots.readVersion(kv)
 		return nil
 	})

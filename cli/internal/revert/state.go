@@ -21,9 +21,9 @@ type State interface {
 	// Keys returns the first keys of a range in the form of etcd's requests, without values, and whether more follow.
 	// Two states give a key the same mod revision only if it has the same value.
 	Keys(ctx context.Context, key, end string) (page []*mvccpb.KeyValue, more bool, err error)
-	// EachValue calls fn for those of the keys that exist, in the given order. A call may take as long as reading a
-	// whole backup, so it should have many keys.
-	EachValue(ctx context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error
+	// Values returns a function that returns the next of the keys at each call; nil if that does not exist. It reads
+	// many keys at once. That may take as long as reading a whole backup, so a call should have many keys.
+	Values(ctx context.Context, keys []string) (next func() (*mvccpb.KeyValue, error))
 }
 
 // Past is the earlier state. It also finds single keys at other revisions.
@@ -156,22 +156,47 @@ func eachKey(ctx context.Context, state State, prefix string, fn func(key string
 
 // eachVersion calls fn for the objects of a resource, until it returns false.
 func eachVersion(ctx context.Context, state State, root, resource string, fn func(key string, v *version) bool) error {
-	more := true
-	return eachKey(ctx, state, root+resource+"/", func(key string) error {
-		if !more {
-			return nil
-		}
-		kv, err := get(ctx, state, key)
-		more = kv == nil || fn(key, Roots{root}.readVersion(kv))
-		return err
+	var keys []string
+	err := eachKey(ctx, state, root+resource+"/", func(key string) error {
+		keys = append(keys, key)
+		return nil
 	})
+	if err != nil {
+		return err
+	}
+
+	first := min(1, len(keys)) // many searches end at the first object
+	for _, part := range [][]string{keys[:first], keys[first:]} {
+		next := state.Values(ctx, part)
+		for _, key := range part {
+			kv, err := next()
+			if err != nil {
+				return err
+			}
+			if kv != nil && !fn(key, Roots{root}.readVersion(kv)) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// eachValue calls fn for those of the keys that exist, in the given order.
+func eachValue(ctx context.Context, state State, keys []string, fn func(*mvccpb.KeyValue) error) error {
+	next := state.Values(ctx, keys)
+	for range keys {
+		kv, err := next()
+		if kv != nil {
+			err = fn(kv)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // get returns a key with its value, or nil if it does not exist.
-func get(ctx context.Context, state State, key string) (found *mvccpb.KeyValue, err error) {
-	err = state.EachValue(ctx, []string{key}, func(kv *mvccpb.KeyValue) error {
-		found = kv
-		return nil
-	})
-	return found, err
+func get(ctx context.Context, state State, key string) (*mvccpb.KeyValue, error) {
+	return state.Values(ctx, []string{key})()
 }

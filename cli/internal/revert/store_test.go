@@ -24,7 +24,7 @@ type store struct {
 
 	versions   map[string][]*mvccpb.KeyValue // of each key, the oldest first; snapshots share the map
 	commits    [][]string                    // the keys of each transaction
-	valueReads int                           // calls of EachValue
+	valueReads int                           // calls of Values with keys
 }
 
 func newStore() *store {
@@ -65,16 +65,15 @@ func (s *store) Keys(_ context.Context, from, end string) (page []*mvccpb.KeyVal
 	return page[:min(len(page), pageSize)], len(page) > pageSize, nil
 }
 
-func (s *store) EachValue(_ context.Context, keys []string, fn func(*mvccpb.KeyValue) error) error {
-	s.valueReads++
-	for _, key := range keys {
-		if kv := s.keys[key]; kv != nil {
-			if err := fn(kv); err != nil {
-				return err
-			}
-		}
+func (s *store) Values(_ context.Context, keys []string) func() (*mvccpb.KeyValue, error) {
+	if len(keys) > 0 {
+		s.valueReads++
 	}
-	return nil
+	return func() (*mvccpb.KeyValue, error) {
+		kv := s.keys[keys[0]]
+		keys = keys[1:]
+		return kv, nil
+	}
 }
 
 func (s *store) Version(_ context.Context, key string, rev int64) (*mvccpb.KeyValue, error) {
