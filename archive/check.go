@@ -13,6 +13,7 @@ import (
 
 const (
 	// A check reads at most checkBytes and checkObjects in checkPeriod, or in an interval if that is shorter.
+	// Nothing waits for a check. The count spreads its requests, which cost CPU time whatever their size.
 	checkBytes   = 10 << 20
 	checkObjects = 100
 	checkPeriod  = 10 * time.Second

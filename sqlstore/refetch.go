@@ -17,7 +17,8 @@ const (
 	mendTimeout = 30 * time.Second
 	// unknownCRC stands in the checksum of a row that was lost together with its head.
 	unknownCRC = 1<<32 - 1
-	// maxRunGap is how many revisions may lie between two rows that one call of a source asks for.
+	// maxRunGap is how many revisions may lie between two rows that one call of a source asks for. The source
+	// also returns the rows in between.
 	maxRunGap = 64
 )
 

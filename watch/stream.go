@@ -20,7 +20,8 @@ const (
 	maxControl = 64
 	// freeControl of them count as memory of the stream. Beyond that, there is room for one for each watcher.
 	freeControl = 8
-	// pullRevs and pullBytes limit the revisions of a response, and pullBytes also a piece of its events.
+	// pullRevs and pullBytes limit the revisions of a response, and pullBytes also a piece of its events. The count
+	// lets the other watchers of a stream take turns. It costs no round trip, since clients do not answer responses.
 	pullRevs  = 1000
 	pullBytes = 256 << 10
 )

@@ -12,6 +12,7 @@ import (
 const (
 	// windowBytes and windowCalls bound what a member has not answered yet. That is as much as a single call may have.
 	// The member reads one call at a time, so the others wait in its socket. Package peer allows the time for it.
+	// The count is below the calls that raft's transport takes on a stream, so that no send waits.
 	windowBytes = maxCallBytes
 	windowCalls = 48
 )
