@@ -94,27 +94,31 @@ const cardMethod = `
 `
 
 const slowNote = `
-The times are those until a write is answered. Both stores have their default timeouts. **No real card was measured.**
+The times are those until a write is answered. Both stores have their default timeouts.
+A column "release" is the earlier limpet that the [run](#runs) names. **No real card was measured.**
 `
 
 const slowMethod = `
 - **Slow syncs.** strace delays the return of each fsync and fdatasync by the given time. Each setup has an ext4 image
   in memory, so no real disk adds to that. The syncs of two threads overlap, where a card would serve one after the
-  other. That favours a store that syncs several files at once. The setups of one run are measured at the same time.
-  strace costs CPU, which counts as that of other processes.
-- **A busy cluster** has three clients at each member, also during starts. Each puts 256 bytes, and pauses for 20 ms
-  after the answer. An idle cluster gets only the write that ends each measurement.
+  other. That favours a store that syncs several files at once. strace costs CPU, which counts as that of other processes.
+- **A busy cluster** gets 15 puts of 1000 bytes a second at each member, also during starts. No put waits for another,
+  and a put fails after 5 s. An idle cluster gets only the write that ends each measurement.
 - **A start** lasts from the start of the processes until the first member has answered a put. A refused put is repeated
-  after 10 ms. For a restart, all members are killed together.
+  after 10 ms. For a restart, all members are killed together. The starts are measured one after the other.
+- **With a token**, the members have the hosts and the flags of [a poor network](#a-poor-network), without a delay.
+  etcd has no token, and uses TLS between its members.
 - **A failover** begins with the signal, 5 s after all three members have named the same leader. The two other members
   are asked every 10 ms until they name a new leader. The failover ends when one of them has then answered a put.
   Writes that the old leader still answers do not shorten it, unlike the time without writes in the section above.
-  A round has one failover for each of SIGTERM, SIGKILL and SIGSTOP.
+  A round has one failover for each of SIGTERM, SIGKILL and SIGSTOP. Failed writes are those at the two other members.
+  The setups of one run are measured at the same time.
 - **A split vote** is a failover that needed more than one term, for whatever reason.
 - **An image pull** uses no strace. Each of three members has a [fair card](README.md#the-fair-card). For 40 s, another
-  process writes and syncs files of 1 to 20 MiB on each card. Both stores get the same files. Here the idle cluster has
-  one client at each member, which pauses for 300 ms. A client gives a put 5 s, and repeats it 100 ms after a failure.
-  The time of a write includes all its tries. The two setups run at the same time.
+  process writes and syncs files of 1 to 20 MiB on each card. All stores get the same files and the same puts. Here the
+  idle cluster gets 5 puts a second at each member. A failed put counts as 5 s. The two setups run at the same time.
+- **A member gets 4 000 small writes** of 600 bytes, which it has missed. The time runs from the start of its process
+  until it serves the last key. The two other members get 5 puts a second.
 `
 
 const networkNote = `
@@ -311,9 +315,10 @@ func (d *document) addSlowGroup() {
 		return
 	}
 
-	d.add("## When all cards are slow", slowNote, commonTable(rows, comparedSides, d.rec, false))
+	sides := d.measuredSides(rows)
+	d.add("## When all cards are slow", slowNote, commonTable(rows, sides, d.rec, false))
 	d.add(splitVotesTable(d.rec))
-	d.addFolded("Each restart and failover, and further costs", commonTable(rows, comparedSides, d.rec, true))
+	d.addFolded("Each failover, and further costs", commonTable(rows, sides, d.rec, true))
 	d.add(slowMethod)
 }
 
@@ -325,13 +330,18 @@ func (d *document) addWithRelease(group, title, note, secondaryTitle string) {
 		return
 	}
 
-	sides := comparedSides
-	hasRelease := func(r *row) bool { return len(d.rec.values[cell{r.metrics[0].id, releaseSide}]) > 0 }
-	if slices.ContainsFunc(rows, hasRelease) {
-		sides = sidesWithRelease
-	}
+	sides := d.measuredSides(rows)
 	d.add("## "+title, note, commonTable(rows, sides, d.rec, false))
 	d.addFolded(secondaryTitle, commonTable(rows, sides, d.rec, true))
+}
+
+// measuredSides returns the columns for rows that can measure a release.
+func (d *document) measuredSides(rows []*row) []string {
+	hasRelease := func(r *row) bool { return len(d.rec.values[cell{r.metrics[0].id, releaseSide}]) > 0 }
+	if slices.ContainsFunc(rows, hasRelease) {
+		return sidesWithRelease
+	}
+	return comparedSides
 }
 
 func (d *document) addSeries(r *row) {

@@ -50,7 +50,7 @@ func (b *bench) newNetworkCluster(parent string, r *row, s *side, round int,
 	addresses subnet) (*networkCluster, error) {
 	name := fmt.Sprintf("%s-%s-%d", r.name, s.name, round+1)
 	c := &networkCluster{
-		cluster: &cluster{side: s.withPeerTLS(addresses)},
+		cluster: &cluster{side: s.withPeerTLS(addresses, threeMembers)},
 		network: poorlink.New(uint64(round)),
 		ports:   map[*netns.Namespace]*poorlink.Port{},
 		dir:     filepath.Join(parent, name),
@@ -103,11 +103,11 @@ func newHost(network *poorlink.Network, address string) (host *netns.Namespace, 
 	return host, port, nil
 }
 
-// withPeerTLS returns a side whose members have the fewest flags that form a cluster of three with TLS. limpet's
+// withPeerTLS returns a side whose members have the fewest flags that form a cluster with TLS. limpet's
 // members find each other by their token. All timeouts keep their defaults.
-func (s *side) withPeerTLS(addresses subnet) *side {
+func (s *side) withPeerTLS(addresses subnet, members int) *side {
 	var initial []string
-	for i := range threeMembers {
+	for i := range members {
 		initial = append(initial, fmt.Sprintf("m%d=%s", i+1, addresses.peerURL(i)))
 	}
 
@@ -115,7 +115,10 @@ func (s *side) withPeerTLS(addresses subnet) *side {
 	changed.args = func(c serverConfig) []string {
 		common := []string{"--name=" + c.name, "--data-dir=" + c.dir}
 		if s.isLimpet() {
-			return append([]string{"server", "--bootstrap-expect=3", "--token=" + networkToken}, common...)
+			if members > 1 {
+				common = append(common, fmt.Sprint("--bootstrap-expect=", members))
+			}
+			return append([]string{"server", "--token=" + networkToken}, common...)
 		}
 		peer := addresses.peerURL(c.hostNumber)
 		return append(common, "--peer-auto-tls", "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer,

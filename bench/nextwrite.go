@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 )
 
 const (
@@ -34,7 +35,7 @@ func (c *cluster) timeStart(ctx context.Context, configs []serverConfig) (time.D
 
 	ctx, stop := c.members[0].whileRunning(ctx)
 	defer stop()
-	_, err := awaitWrite(ctx, c.address())
+	_, err := awaitWrite(ctx, c.address(), grpc.WithContextDialer(configs[0].connect))
 	return time.Since(began), err
 }
 
@@ -65,8 +66,8 @@ func (c *cluster) timeFailover(ctx context.Context, f leaderFailure) (took time.
 // awaitWrite sends puts to a member until one succeeds, and returns the term in its answer. Unlike writeProbe, it
 // usually writes only once, so an idle cluster stays idle. A put without an answer may be lost or slow, so it stays
 // open while the next one is sent.
-func awaitWrite(ctx context.Context, address string) (term uint64, err error) {
-	conn, err := dial(address)
+func awaitWrite(ctx context.Context, address string, options ...grpc.DialOption) (term uint64, err error) {
+	conn, err := dial(address, options...)
 	if err != nil {
 		return 0, err
 	}

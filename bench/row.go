@@ -81,7 +81,8 @@ func (r *row) neededSides() []string {
 // allRows returns the rows in the order of the tables.
 func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
-		syncRows(), pullRows(), networkRows(), linkRows(), failoverRows(), waitRows(),
+		startRows(), syncRows(), pullRows(), []*row{cardCatchUpRow()},
+		networkRows(), linkRows(), failoverRows(), waitRows(),
 		[]*row{largeRow(), restoreRow()}, seriesRows())
 }
 
@@ -130,6 +131,7 @@ var rowGroups = map[string]func(*row) bool{
 	"card":   func(r *row) bool { return r.onCard && !r.hasAPIServer && !r.allSlow },
 	"slow":   func(r *row) bool { return r.allSlow },
 	"sync":   func(r *row) bool { return r.batch == "sync" },
+	"start":  func(r *row) bool { return strings.HasPrefix(r.name, "start") },
 	"api":    func(r *row) bool { return r.hasAPIServer && r.onCard },
 	"large":  func(r *row) bool { return r.hasAPIServer && !r.onCard },
 	"series": func(r *row) bool { return r.series != nil },

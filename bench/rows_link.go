@@ -50,6 +50,8 @@ func linkRows() []*row {
 			configure: withBucket}.backupRow(),
 		transfer{name: "longlog", title: "a member gets 36 MB of log", link: longLink, bytes: 36e6,
 			configure: withLongLog}.catchUpRow(),
+		transfer{name: "longsmall", title: smallCatchUpTitle, link: longLink, bytes: smallWrites * smallWriteSize,
+			isSmall: true, configure: withLongLog}.catchUpRow(),
 		transfer{name: "longdb", title: "a member gets a database of 120 MB", link: longLink, bytes: 120e6,
 			configure: withShortLog}.catchUpRow(),
 		transfer{name: "jitterdb", title: "a member gets a database of 36 MB", link: jitteryLink, bytes: 36e6,

@@ -40,6 +40,7 @@ func outageRow(f leaderFailure) *row {
 			charted: true},
 		{id: f.name + ".worst", title: "longest of a round's times without writes after " + f.title, unit: "ms", isCost: true,
 			secondary: true},
+		{id: f.name + ".failed", title: "failed writes after " + f.title, unit: "1", isCost: true, secondary: true},
 	}}
 	if f.signal == unix.SIGTERM { // no election timer runs, so the figure hardly varies
 		r.rounds = oneRound
@@ -63,6 +64,7 @@ func (b *bench) measureOutages(ctx context.Context, s *side, f leaderFailure) (g
 	}
 	defer func() { err = b.discard(c, err) }()
 	var gaps, restarts []time.Duration
+	allFailed := 0
 	for range failuresPerRound {
 		if err := sleep(ctx, recoveryPause); err != nil {
 			return nil, err
@@ -70,7 +72,7 @@ func (b *bench) measureOutages(ctx context.Context, s *side, f leaderFailure) (g
 		if err := c.moveLeaderFirst(ctx); err != nil {
 			return nil, err
 		}
-		gap, err := c.measureOutage(ctx, f)
+		gap, failed, err := c.measureOutage(ctx, f)
 		if err != nil {
 			return nil, fmt.Errorf("after %s: %w", f.title, err)
 		}
@@ -78,45 +80,50 @@ func (b *bench) measureOutages(ctx context.Context, s *side, f leaderFailure) (g
 			return nil, fmt.Errorf("recovery from %s: %w", f.title, err)
 		}
 		gaps, restarts = append(gaps, gap), append(restarts, c.members[0].ready)
+		allFailed += failed
 	}
 	got = sample{f.name + ".gap": millis(percentile(gaps, 50)), f.name + ".worst": millis(slices.Max(gaps))}
+	got[f.name+".failed"] = float64(allFailed) / failuresPerRound
 	if f.exits {
 		got[f.name+".back"] = millis(percentile(restarts, 50))
 	}
 	return got, nil
 }
 
-// measureOutage makes the leader fail and returns the longest time without an answered write.
-func (c *cluster) measureOutage(ctx context.Context, f leaderFailure) (time.Duration, error) {
+// measureOutage makes the leader fail and returns the longest time without an answered write, and how many writes
+// have failed.
+func (c *cluster) measureOutage(ctx context.Context, f leaderFailure) (gap time.Duration, failed int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	w, err := startWriteProbe(ctx, c.addresses()[1:])
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer w.close()
 	if err := w.awaitAnswerAfter(ctx, time.Now()); err != nil { // wait until the connections are open and a write has been answered
-		return 0, err
+		return 0, 0, err
 	}
 	leader, others := c.members[0], c.members[1:]
 	failedAt := time.Now()
 	if err := leader.sendFailure(f); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	if _, err := awaitLeader(ctx, others); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	if f.exits {
 		select {
 		case <-leader.done:
 		case <-time.After(stopTimeout):
-			return 0, fmt.Errorf("%s did not end within %v", c.side.name, stopTimeout)
+			return 0, 0, fmt.Errorf("%s did not end within %v", c.side.name, stopTimeout)
 		}
 	}
 	if err := w.awaitAnswerAfter(ctx, time.Now()); err != nil {
-		return 0, err
+		return 0, 0, err
 	}
-	return w.longestGap(failedAt), nil
+
+	gap = w.longestGap(failedAt)
+	return gap, w.finish(), nil
 }
 
 // sendFailure sends the signal of f to the server.

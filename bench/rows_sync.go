@@ -2,9 +2,8 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
+	"slices"
 	"strings"
 	"time"
 )
@@ -15,60 +14,42 @@ const eventTimeout = time.Minute
 // slowFailures are the failovers of one round.
 var slowFailures = []leaderFailure{leaderTerminated, leaderKilled, leaderFrozen}
 
-// syncRows returns the rows in which each sync is delayed.
+// syncDelays are the times by which the rows start… and sync… delay each sync.
+var syncDelays = []time.Duration{10 * time.Millisecond, 50 * time.Millisecond, 200 * time.Millisecond}
+
+// syncRows returns the rows that measure failovers while each sync is delayed.
 func syncRows() (rows []*row) {
-	for _, ms := range []time.Duration{10, 50, 200} {
-		rows = append(rows, syncRow(ms*time.Millisecond, noWrites), syncRow(ms*time.Millisecond, busyWrites))
+	for _, delay := range syncDelays {
+		rows = append(rows, syncRow(delay, noWrites), syncRow(delay, busyWrites))
 	}
 	return rows
 }
 
-// syncRow measures starts and failovers while each sync of each member takes longer by delay.
+// syncSetup returns the beginning of the titles of a row's figures.
+func syncSetup(delay time.Duration, load writeLoad) string {
+	return fmt.Sprintf("syncs of %d ms, %s", delay.Milliseconds(), load.title)
+}
+
+// syncRow measures failovers while each sync of each member takes longer by delay.
 func syncRow(delay time.Duration, load writeLoad) *row {
 	r := &row{name: fmt.Sprintf("sync%d%s", delay.Milliseconds(), load.name), members: threeMembers,
 		sides: sidesWithRelease, onCard: true, allSlow: true, batch: "sync"}
 
-	metrics := []metric{
-		{id: "sum", title: "three failovers and two restarts together", unit: "s"},
-		{id: "first1", title: "first start, 1 member", unit: "s"},
-		{id: "first3", title: "first start, 3 members", unit: "s"},
-		{id: "restart1", title: "start after kill -9, 1 member", unit: "s", secondary: true},
-		{id: "restart3", title: "start after kill -9, 3 members", unit: "s", secondary: true},
+	metrics := []metric{{id: "sum", title: "three failovers together", unit: "s"}}
+	if load != noWrites {
+		metrics = append(metrics, metric{id: "failed", title: "failed writes in three failovers", unit: "1"})
 	}
 	for _, f := range slowFailures {
 		metrics = append(metrics, metric{id: f.name, title: "failover after " + f.title, unit: "s", secondary: true})
 	}
 	metrics = append(metrics, metric{id: "split", title: "split votes in three failovers", unit: "1", secondary: true})
-	r.addCosts(fmt.Sprintf("syncs of %d ms, %s", delay.Milliseconds(), load.title), metrics...)
+	r.addCosts(syncSetup(delay, load), metrics...)
 
-	r.run = func(ctx context.Context, b *bench, r *row) error { return b.runSyncRow(ctx, r, delay, load) }
-	return r
-}
-
-func (b *bench) runSyncRow(ctx context.Context, r *row, delay time.Duration, load writeLoad) (err error) {
-	if !canMount() {
-		b.rec.remark(r.name + ": left out, since it needs root.")
-		return nil
-	}
-	if _, err := exec.LookPath("strace"); err != nil {
-		return err
-	}
-
-	dir, remove, err := mountMemoryDisk()
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, remove()) }()
-
-	return b.runRounds(ctx, r, func(ctx context.Context, s *side, _ int) (sample, error) {
-		round := &syncRound{bench: b, row: r, side: s.withSlowSyncs(delay), load: load, dir: dir, got: sample{}}
-		for _, members := range []int{1, threeMembers} {
-			if err := round.measure(ctx, members); err != nil {
-				return nil, fmt.Errorf("cluster of %d: %w", members, err)
-			}
-		}
-		return round.got, nil
+	r.run = onMemoryDisk(inTurn, func(ctx context.Context, w *waitRound) (sample, error) {
+		round := &syncRound{bench: w.bench, row: r, side: w.side.withSlowSyncs(delay), load: load, got: sample{}}
+		return round.got, round.measure(ctx, w.dir)
 	})
+	return r
 }
 
 // withSlowSyncs returns a side whose servers run under strace, which delays the return of each sync. With -D, the
@@ -88,7 +69,6 @@ type syncRound struct {
 	row   *row
 	side  *side
 	load  writeLoad
-	dir   string // for the data of the members
 	got   sample
 }
 
@@ -99,54 +79,34 @@ func (r *syncRound) add(value float64, ids ...string) {
 	}
 }
 
-// measure measures the first start of a cluster, its failovers if it has several members, and a start after a kill.
-func (r *syncRound) measure(ctx context.Context, members int) (err error) {
-	configs, err := newEmptyConfigs(r.dir, r.side, members)
+// measure measures the failovers of a cluster whose data is in dir.
+func (r *syncRound) measure(ctx context.Context, dir string) (err error) {
+	configs, err := newEmptyConfigs(dir, r.side, threeMembers)
 	if err != nil {
 		return err
 	}
-	c := &cluster{side: r.side}
+	c, err := r.side.startCluster(ctx, configs, false)
+	if err != nil {
+		return err
+	}
 	defer func() { err = r.bench.discard(c, err) }()
 
-	var addresses []string
-	for _, config := range configs {
-		addresses = append(addresses, config.address())
-	}
-	w, err := r.load.start(ctx, addresses)
-	if err != nil {
-		return err
-	}
-	defer w.close()
-
-	took, err := c.timeStart(ctx, configs)
-	if err != nil {
-		return fmt.Errorf("first start: %w", err)
-	}
-	r.add(took.Seconds(), fmt.Sprint("first", members))
-
-	if members > 1 {
-		for _, f := range slowFailures {
-			if err := r.measureFailover(ctx, c, f); err != nil {
-				return fmt.Errorf("%s: %w", f.title, err)
-			}
+	for _, f := range slowFailures {
+		if err := r.measureFailover(ctx, c, f); err != nil {
+			return fmt.Errorf("%s: %w", f.title, err)
 		}
 	}
-
-	if err := c.settle(ctx, recoveryPause); err != nil {
-		return err
-	}
-	if err := c.killTogether(); err != nil {
-		return err
-	}
-	if took, err = c.timeStart(ctx, configs); err != nil {
-		return fmt.Errorf("start after a kill: %w", err)
-	}
-	r.add(took.Seconds(), fmt.Sprint("restart", members), "sum")
 	return nil
 }
 
 // measureFailover measures one failure of the leader, and then brings that member back.
 func (r *syncRound) measureFailover(ctx context.Context, c *cluster, f leaderFailure) error {
+	writes, err := r.load.start(ctx, c.members)
+	if err != nil {
+		return err
+	}
+	defer writes.close()
+
 	if err := c.settle(ctx, r.bench.config.settle); err != nil {
 		return err
 	}
@@ -154,6 +114,7 @@ func (r *syncRound) measureFailover(ctx context.Context, c *cluster, f leaderFai
 	if err != nil {
 		return err
 	}
+	others := slices.Clone(c.members[1:])
 
 	split := 0.0
 	if terms > 1 {
@@ -172,7 +133,14 @@ func (r *syncRound) measureFailover(ctx context.Context, c *cluster, f leaderFai
 			return fmt.Errorf("wait for the end of the former leader: %w", context.Cause(ctx))
 		}
 	}
-	return c.restoreMember(ctx, f)
+	if err := c.restoreMember(ctx, f); err != nil {
+		return err
+	}
+
+	if r.load != noWrites {
+		r.add(float64(writes.finish().at(others...).failures()), "failed")
+	}
+	return nil
 }
 
 // splitVotesTable returns the split votes of all rounds, since a median hides rare ones. It is empty if no syncRow

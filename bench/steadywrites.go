@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// steadyInterval is the time between two puts at one member.
+	// steadyInterval is the usual time between two puts at one member.
 	steadyInterval = 200 * time.Millisecond
 	// steadyValueSize is about the size of a small object of Kubernetes.
 	steadyValueSize = 1000
@@ -20,13 +20,26 @@ const (
 	answerPollInterval = 50 * time.Millisecond
 )
 
+// writeLoad says how often each member gets a put.
+type writeLoad struct {
+	name, title string        // name is the end of a row's name
+	interval    time.Duration // 0: never
+}
+
+var (
+	noWrites   = writeLoad{title: "idle"}
+	rareWrites = writeLoad{title: "idle", interval: steadyInterval}
+	busyWrites = writeLoad{name: "busy", title: "busy", interval: time.Second / 15}
+)
+
 // steadyWrites sends puts to each member at a fixed interval. No put waits for another, and none is repeated. Each has
 // the time that client-go gives the renewal of a Lease.
 type steadyWrites struct {
-	conns   []*grpc.ClientConn
-	last    chan struct{} // closed when no further put is to begin
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	interval time.Duration
+	conns    []*grpc.ClientConn
+	last     chan struct{} // closed when no further put is to begin
+	cancel   context.CancelFunc
+	running  sync.WaitGroup
 
 	mu   sync.Mutex // guards puts
 	puts putResults
@@ -40,10 +53,18 @@ type putResult struct {
 	term        uint64 // in the answer
 }
 
-// startSteadyWrites starts the puts. The caller must call close on the result.
+// startSteadyWrites starts the usual load. The caller must call close on the result.
 func startSteadyWrites(ctx context.Context, members []*server) (*steadyWrites, error) {
-	w := &steadyWrites{last: make(chan struct{})}
+	return rareWrites.start(ctx, members)
+}
+
+// start starts the puts. The members need not run yet. The caller must call close on the result.
+func (l writeLoad) start(ctx context.Context, members []*server) (*steadyWrites, error) {
+	w := &steadyWrites{interval: l.interval, last: make(chan struct{})}
 	ctx, w.cancel = context.WithCancel(ctx)
+	if l.interval == 0 {
+		return w, nil
+	}
 
 	for i, v := range members {
 		conn, err := v.dial()
@@ -54,7 +75,7 @@ func startSteadyWrites(ctx context.Context, members []*server) (*steadyWrites, e
 		w.conns = append(w.conns, conn)
 
 		// Without the offset, the puts of all members would share one round trip.
-		offset := steadyInterval * time.Duration(i) / time.Duration(len(members))
+		offset := l.interval * time.Duration(i) / time.Duration(len(members))
 		w.running.Go(func() { w.run(ctx, v, pb.NewKVClient(conn), offset) }) // ends with finish or close
 	}
 	return w, nil
@@ -64,7 +85,7 @@ func (w *steadyWrites) run(ctx context.Context, v *server, kv pb.KVClient, offse
 	if sleep(ctx, offset) != nil {
 		return
 	}
-	tick := time.NewTicker(steadyInterval)
+	tick := time.NewTicker(w.interval)
 	defer tick.Stop()
 
 	key := []byte("/registry/bench/" + v.config.name)

@@ -111,6 +111,7 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 	const ownTables = 3 // idle, large and restore
 	others := ownTables + len(seriesRows()) + len(cardRows()) + len(kubeRows()) + len(syncRows()) + len(pullRows())
 	others += len(networkRows()) + len(linkRows()) + len(failoverRows()) + len(waitRows())
+	others += len(startRows()) + 1 // and cardsmall
 	if len(single) == 0 || len(three) == 0 || others+len(single)+len(three) != len(allRows()) {
 		t.Errorf("%d single rows and %d of three members, of %d", len(single), len(three), len(allRows()))
 	}

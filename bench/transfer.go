@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"limpet/internal/testbed/poorlink"
 )
@@ -29,6 +30,7 @@ type transfer struct {
 	name, title string
 	link        siteLink
 	bytes       int
+	isSmall     bool              // the data consists of small writes, and not of large values
 	configure   func(*side) *side // adds the settings of the members
 }
 
@@ -38,8 +40,9 @@ func (t transfer) setup() string { return t.link.title + ", " + t.title }
 // transferRound is one round of a transfer on one side.
 type transferRound struct {
 	*networkRound
-	link  siteLink
-	bytes int
+	link    siteLink
+	bytes   int
+	isSmall bool
 }
 
 // row returns the row of the transfer. measure gets a cluster that has the link's delay, but not yet its uplinks.
@@ -93,7 +96,7 @@ func (t transfer) startRound(ctx context.Context, b *bench, r *row, s *side, rou
 		return nil, c.close(err)
 	}
 
-	m := &transferRound{link: t.link, bytes: t.bytes}
+	m := &transferRound{link: t.link, bytes: t.bytes, isSmall: t.isSmall}
 	m.networkRound = &networkRound{networkCluster: c, bench: b, row: r, got: sample{}}
 	if b.config.quick {
 		m.bytes /= 3 // less would fit into a short log
@@ -157,14 +160,17 @@ func (m *transferRound) measureUntilCurrent(ctx context.Context, returned *serve
 	}
 	defer conn.Close()
 
-	err = m.measureUntil(ctx, m.ports[returned.config.host], func(ctx context.Context) bool {
-		got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(lastKey), Serializable: true})
-		return err == nil && got.Count == 1
-	})
-	if err != nil {
+	isCurrent := func(ctx context.Context) bool { return hasLastKey(ctx, conn) }
+	if err := m.measureUntil(ctx, m.ports[returned.config.host], isCurrent); err != nil {
 		return err
 	}
 	return sleep(ctx, time.Second) // a member logs an installed database after it has begun to serve it
+}
+
+// hasLastKey reports whether a member serves lastKey from its own copy of the data.
+func hasLastKey(ctx context.Context, conn *grpc.ClientConn) bool {
+	got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(lastKey), Serializable: true})
+	return err == nil && got.Count == 1
 }
 
 // prepare writes the data, gives the members' hosts their uplinks, and starts the steady writes. If it succeeds, the
@@ -187,20 +193,25 @@ func (m *transferRound) prepare(ctx context.Context) (err error) {
 	return err
 }
 
-// writeData puts the large values and then lastKey, and waits until the running members have them.
+// writeData writes the data of the transfer.
 func (m *transferRound) writeData(ctx context.Context) error {
-	conn, err := m.members[leaderIndex].dial()
-	if err != nil {
-		return err
+	if !m.isSmall {
+		return m.writeUpToLastKey(ctx, func(kv pb.KVClient) error { return putLargeValues(ctx, kv, m.bytes) })
 	}
-	defer conn.Close()
-	kv := pb.NewKVClient(conn)
 
+	m.network.All().Set(poorlink.Quality{}) // each put waits for the last one, so a delay would take minutes
+	defer m.network.All().Set(m.link.quality)
+	return m.writeUpToLastKey(ctx, func(kv pb.KVClient) error {
+		return putSmallValues(ctx, kv, m.bytes/smallWriteSize)
+	})
+}
+
+func putLargeValues(ctx context.Context, kv pb.KVClient, bytes int) error {
 	var writers sync.WaitGroup
 	errs := make([]error, transferWriters)
 	for w := range transferWriters {
 		writers.Go(func() { // ends after its last put, or its first error
-			for n := w; n < m.bytes/transferValueSize && errs[w] == nil; n += transferWriters {
+			for n := w; n < bytes/transferValueSize && errs[w] == nil; n += transferWriters {
 				key := fmt.Append(nil, "/registry/large/", n)
 				put := &pb.PutRequest{Key: key, Value: make([]byte, transferValueSize)}
 				rand.Read(put.Value)
@@ -209,14 +220,26 @@ func (m *transferRound) writeData(ctx context.Context) error {
 		})
 	}
 	writers.Wait()
-	if err := errors.Join(errs...); err != nil {
+	return errors.Join(errs...)
+}
+
+// writeUpToLastKey calls write with a client of the leader, and then puts lastKey. It waits until the running members
+// have all of that.
+func (c *cluster) writeUpToLastKey(ctx context.Context, write func(pb.KVClient) error) error {
+	conn, err := c.members[leaderIndex].dial()
+	if err != nil {
 		return err
 	}
+	defer conn.Close()
+	kv := pb.NewKVClient(conn)
 
+	if err := write(kv); err != nil {
+		return err
+	}
 	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(lastKey)}); err != nil {
 		return err
 	}
-	for _, v := range m.members {
+	for _, v := range c.members {
 		if err := v.awaitReady(ctx); err != nil {
 			return err
 		}

@@ -11,30 +11,27 @@ import (
 	"google.golang.org/grpc"
 )
 
-const (
-	// putInterval is the time between two puts. Shorter outages cannot be seen.
-	putInterval = 5 * time.Millisecond
-	// putTimeout limits a put that is not answered, for example because a member forwarded it to a dead
-	// leader. At most putTimeout/putInterval puts wait for an answer at a time.
-	putTimeout = time.Second
-)
+// putInterval is the time between two puts. Shorter outages cannot be seen.
+const putInterval = 5 * time.Millisecond
 
 // writeProbe finds out when a cluster accepts writes. It sends puts to some of the members in turn, at a
 // fixed interval, and does not wait for an answer before the next put. If it waited, it would measure its own
 // timeout.
 type writeProbe struct {
 	conns []*grpc.ClientConn
+	last  chan struct{} // closed when no further put is to begin
 	stop  context.CancelFunc
 	puts  sync.WaitGroup
 
 	mu          sync.Mutex // guards the fields below
 	answerTimes []time.Time
+	failed      int
 	newAnswer   chan struct{} // closed and replaced at each answer
 }
 
 // startWriteProbe starts to send puts to the addresses. close ends that.
 func startWriteProbe(ctx context.Context, addresses []string) (*writeProbe, error) {
-	w := &writeProbe{newAnswer: make(chan struct{})}
+	w := &writeProbe{last: make(chan struct{}), newAnswer: make(chan struct{})}
 	ctx, w.stop = context.WithCancel(ctx)
 	for _, a := range addresses {
 		conn, err := dial(a)
@@ -44,8 +41,15 @@ func startWriteProbe(ctx context.Context, addresses []string) (*writeProbe, erro
 		}
 		w.conns = append(w.conns, conn)
 	}
-	w.puts.Go(func() { w.run(ctx) }) // ends when close is called
+	w.puts.Go(func() { w.run(ctx) }) // ends with finish or close
 	return w, nil
+}
+
+// finish waits for the puts that have begun, and returns how many of all puts have failed.
+func (w *writeProbe) finish() (failed int) {
+	close(w.last)
+	w.puts.Wait()
+	return w.failed
 }
 
 // close cancels all puts and waits for them.
@@ -65,23 +69,27 @@ func (w *writeProbe) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-w.last:
+			return
 		case <-tick.C:
 		}
 		kv := pb.NewKVClient(w.conns[n%len(w.conns)])
-		w.puts.Go(func() { w.put(ctx, kv, value) }) // ends after putTimeout at the latest
+		w.puts.Go(func() { w.put(ctx, kv, value) }) // ends after renewalTimeout at the latest
 	}
 }
 
-// put sends one put and records when it is answered. Errors are ignored, since they are expected during an
-// outage.
+// put sends one put and records when it is answered, or that it has failed.
 func (w *writeProbe) put(ctx context.Context, kv pb.KVClient, value []byte) {
-	ctx, cancel := context.WithTimeout(ctx, putTimeout)
+	ctx, cancel := context.WithTimeout(ctx, renewalTimeout)
 	defer cancel()
-	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("/registry/bench/probe"), Value: value}); err != nil {
-		return
-	}
+	_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("/registry/bench/probe"), Value: value})
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err != nil {
+		w.failed++
+		return
+	}
 	w.answerTimes = append(w.answerTimes, time.Now())
 	close(w.newAnswer)
 	w.newAnswer = make(chan struct{})
