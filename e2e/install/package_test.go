@@ -125,7 +125,7 @@ func TestPackage(t *testing.T) {
 	m.Must("cp /etc/limpet/config.yaml /root/good.yaml")
 	const typo = "limpet config set --listen-client-urls https://127.0.0.1:2379 --cert-file /typo --key-file /typo"
 	pid := m.pid("limpet")
-	checkSays(t, m.typeRefused("sudo "+typo+" --restart"), "would not start again", "/typo")
+	m.Start("a typo", typo+" --restart").MustFail("would not start again")
 	checkSays(t, m.Must(typo+" 2>&1"), "cannot start until", "/typo")
 	if found := m.waitDiagnosis("the typo", hasInvalidSettings); found.find("restart-pending").ID != "" {
 		t.Error("doctor advises a restart with a certificate that is missing")
