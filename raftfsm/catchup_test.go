@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"limpet/internal/testbed/sim"
+	"limpet/testtime"
 )
 
 // absence is a cluster of three in which a follower has missed small writes, and is still off.
@@ -28,9 +29,8 @@ func newAbsence(t *testing.T, network *sim.Network, writes, valueBytes int) *abs
 	return a
 }
 
-// end starts the absent member with the given links from the leader, and waits until it has all writes from the log.
-func (a *absence) end(line sim.Line) {
-	a.t.Helper()
+// startAbsent starts the absent member, and counts its writes of the log.
+func (a *absence) startAbsent() {
 	set := a.absent.set
 	a.absent.set = func(cfg *Config) {
 		set(cfg)
@@ -41,6 +41,12 @@ func (a *absence) end(line sim.Line) {
 		}
 	}
 	a.absent.start()
+}
+
+// end starts the absent member with the given links from the leader, and waits until it has all writes from the log.
+func (a *absence) end(line sim.Line) {
+	a.t.Helper()
+	a.startAbsent()
 	for _, p := range a.others(a.writer) {
 		a.network.SetLine(a.writer.host, p.host, line)
 	}
@@ -97,6 +103,29 @@ func TestCatchUpOnAVeryThinLink(t *testing.T) {
 
 		if got := a.leader().raft.CurrentTerm(); got != term {
 			t.Errorf("the term has risen from %d to %d", term, got)
+		}
+	})
+}
+
+// TestCatchUpAfterAPowerCut has a leader that has just started, and needs the member that is behind for its quorum.
+func TestCatchUpAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		a := newAbsence(t, network, 2000, 600)
+		missed := a.writer.Status().Applied
+		for _, other := range a.others(a.writer) {
+			if other != a.absent {
+				other.halt()
+			}
+		}
+		a.writer.halt()
+		a.writer.start()
+
+		a.absent.syncTime = 50 * time.Millisecond
+		a.startAbsent()
+		testtime.Until(t, "a commit", func() bool { return a.writer.raft.CommitIndex() > missed })
+		if got := a.logWrites.Load(); got > 16 {
+			t.Errorf("got %d writes of the log for 2000 entries, want at most 16", got)
 		}
 	})
 }

@@ -42,17 +42,20 @@ func sizeInCall(entries ...*raft.Log) int { return bytesOf(entries) + len(entrie
 // fill adds entries to the last part of req, up to maxBytes, and returns their number. It also adds them to req. raft
 // then counts them as stored, and continues after them (TestRaftCountsWhatIsAddedToARequest).
 //
-// Only committed entries are added. These never change, even if this member no longer leads.
+// Only committed entries are added. Up to raft's commit index they never change, even if this member no longer leads.
+// After a start that index is 0 until a quorum has caught up, so the applied ones count too, while this member leads.
 func (t *Transport) fill(req, part *raft.AppendEntriesRequest, maxBytes int) (added int) {
 	if len(part.Entries) == 0 || LastIndexOf(part) != LastIndexOf(req) {
 		return 0
 	}
 
-	for size := sizeInCall(part.Entries...); size < maxBytes && LastIndexOf(req) < req.LeaderCommitIndex; added++ {
+	committed := max(req.LeaderCommitIndex, t.cfg.Applied())
+	for size := sizeInCall(part.Entries...); size < maxBytes && LastIndexOf(req) < committed; added++ {
 		e := new(raft.Log)
 		err := t.cfg.GetLog(LastIndexOf(req)+1, e)
 		size += sizeInCall(e)
-		if err != nil || size > maxBytes {
+		mayBeReplaced := e.Index > req.LeaderCommitIndex && !t.cfg.LeadsIn(req.Term) // raft steps down before that
+		if err != nil || size > maxBytes || mayBeReplaced {
 			break // raft's next request begins with this entry, and meets the error again
 		}
 		part.Entries = append(part.Entries, e)
