@@ -100,7 +100,10 @@ func (h *historyClient) findBackup(ctx context.Context) (*pastBackup, error) {
 		return nil, h.explainRights(from, err)
 	}
 	for _, line := range place.Lines {
-		line.Keys, line.CacheBytes = keys, h.cacheBytes
+		line.Keys = keys
+		if backup.IsBucket(place.Name) { // the kernel keeps the files of a directory
+			line.CacheBytes = h.cacheBytes
+		}
 	}
 	if m := report.ShippingMember(); m != nil && !h.onlyBackup() {
 		_ = place.Select(m.Backup.Line) // other histories may be those of clones; chooseLine reports a missing one

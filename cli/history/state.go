@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"limpet/api/keyhistory"
 	"limpet/internal/revtime"
@@ -206,8 +208,9 @@ const (
 
 // These bound a transaction that reads single keys.
 const (
-	maxTxnKeys  = 128     // the default of --max-txn-ops
-	maxTxnBytes = 4 << 20 // of its answer
+	firstTxnKeys = 8
+	maxTxnKeys   = 128     // the default of --max-txn-ops
+	maxTxnBytes  = 4 << 20 // of its answer
 )
 
 // memberKeys is the keySource of a member's history.
@@ -232,14 +235,19 @@ func (m memberKeys) page(ctx context.Context, r keyRange, withValues bool) ([]*m
 }
 
 // values reads many keys in one transaction. That may have too many operations for the member, or too many bytes for
-// the memory or the link. So after any error, later transactions have half as many keys. The first key is then read
-// alone, which also returns an error that has another cause.
+// the memory or the link. So the number of keys doubles only after an answer that was small and quick. After any error
+// it is halved for good. The first key is then read alone, which also returns an error that has another cause.
 func (m memberKeys) values(ctx context.Context, keys []string) ([]*mvccpb.KeyValue, error) {
-	if n := min(len(keys), m.h.keysPerTxn); n > 1 {
-		if found, err := m.readTogether(ctx, keys[:n]); err == nil {
+	if n := min(len(keys), m.h.keysPerTxn, m.h.maxKeysPerTxn); n > 1 {
+		began := time.Now()
+		found, bytes, err := m.readTogether(ctx, keys[:n])
+		if err == nil {
+			if bytes < maxTxnBytes/4 && time.Since(began) < m.h.Timeout/4 {
+				m.h.keysPerTxn = max(m.h.keysPerTxn, 2*n)
+			}
 			return found, nil
 		}
-		m.h.keysPerTxn = n / 2
+		m.h.maxKeysPerTxn = n / 2
 	}
 
 	m.rev = new(*m.rev) // a revision of 0 stays, so that no compaction overtakes a long list of keys
@@ -247,12 +255,12 @@ func (m memberKeys) values(ctx context.Context, keys []string) ([]*mvccpb.KeyVal
 	return []*mvccpb.KeyValue{firstOrNil(found)}, err
 }
 
-func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*mvccpb.KeyValue, _ error) {
+func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*mvccpb.KeyValue, bytes int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, m.h.Timeout)
 	defer cancel()
 	client, err := m.h.sharedEtcdClient()
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 
 	txn := new(pb.TxnRequest)
@@ -263,13 +271,13 @@ func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*m
 	// The client's own Txn accepts an answer of any size.
 	resp, err := pb.NewKVClient(client.ActiveConnection()).Txn(ctx, txn, grpc.MaxCallRecvMsgSize(maxTxnBytes))
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 
 	for _, answer := range resp.Responses {
 		found = append(found, firstOrNil(answer.GetResponseRange().GetKvs()))
 	}
-	return found, nil
+	return found, proto.Size(resp), nil
 }
 
 func firstOrNil(found []*mvccpb.KeyValue) *mvccpb.KeyValue {
