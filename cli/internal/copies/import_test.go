@@ -1,7 +1,6 @@
 package copies
 
 import (
-	"database/sql"
 	"math"
 	"os"
 	"path/filepath"
@@ -180,27 +179,6 @@ func TestImportKeepsFilesOfOthers(t *testing.T) {
 			t.Errorf("%s: the file is gone: %v", c.name, err)
 		}
 	}
-}
-
-// kineFile returns a datastore of k3s with one key.
-func kineFile(t *testing.T) string {
-	t.Helper()
-	file := filepath.Join(sim.TempDir(t), "state.db")
-	db, err := sql.Open("sqlite", file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = db.Close() }()
-	for _, s := range []string{
-		`CREATE TABLE kine (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, created INTEGER, deleted INTEGER,
-			create_revision INTEGER, prev_revision INTEGER, lease INTEGER, value BLOB, old_value BLOB)`,
-		`INSERT INTO kine(name, created, deleted, create_revision, prev_revision, lease, value) VALUES ('/a', 1, 0, 0, 0, 0, x'31')`,
-	} {
-		if _, err := db.Exec(s); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return file
 }
 
 // TestImportTempDir checks that an import writes its files into --temp-dir, and that --dry-run writes none

@@ -1,20 +1,36 @@
 package copies
 
-import "limpet/cli/internal/clitest"
+import (
+	"limpet/cli/internal/clitest"
+	"limpet/cli/internal/copies/copiestest"
+)
 
 const shortestInterval = clitest.ShortestInterval
 
+type card = copiestest.Card
+
 var (
-	cleanEnv            = clitest.CleanEnv
-	connectTo           = clitest.ConnectTo
-	enableAuth          = clitest.EnableAuth
-	limpet              = clitest.Limpet
-	mustReadServerFlags = clitest.MustReadServerFlags
-	mustRun             = clitest.MustRun
-	newApp              = clitest.NewApp
-	readServerFlags     = clitest.ReadServerFlags
-	runMember           = clitest.RunMember
-	wantRefusal         = clitest.WantRefusal
-	wantTexts           = clitest.WantTexts
-	writeFile           = clitest.WriteFile
+	awaitShipped         = copiestest.AwaitShipped
+	cleanEnv             = clitest.CleanEnv
+	connectTo            = clitest.ConnectTo
+	enableAuth           = clitest.EnableAuth
+	fetchAsEtcdctl       = copiestest.FetchAsEtcdctl
+	kineFile             = copiestest.KineFile
+	limpet               = clitest.Limpet
+	mustReadServerFlags  = clitest.MustReadServerFlags
+	mustRun              = clitest.MustRun
+	newApp               = clitest.NewApp
+	newCard              = copiestest.NewCard
+	newDataDir           = copiestest.NewDataDir
+	readServerFlags      = clitest.ReadServerFlags
+	runMember            = clitest.RunMember
+	savedSnapshotFile    = copiestest.SavedSnapshotFile
+	shipTo               = copiestest.ShipTo
+	useMember            = copiestest.UseMember
+	wantNoTemporaryFiles = copiestest.WantNoTemporaryFiles
+	wantOutput           = copiestest.WantOutput
+	wantRefusal          = clitest.WantRefusal
+	wantTexts            = clitest.WantTexts
+	writeAsK3s           = copiestest.WriteAsK3s
+	writeFile            = clitest.WriteFile
 )

@@ -4,6 +4,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/program"
 	"limpet/internal/fileutil"
 )
 
@@ -11,7 +12,7 @@ import (
 // It returns nil for a script that has stopped the service and gives --data-dir: that script starts it, too.
 func findNodeToRepair(c *cli.Context) *change.Node {
 	node, _ := change.FindNode() // the command can do with --data-dir
-	if node == nil || node.Service == nil || !isRoot() {
+	if node == nil || node.Service == nil || !program.IsRoot() {
 		return nil
 	}
 	if !c.IsSet("data-dir") {

@@ -29,10 +29,10 @@ func newCardWithBucket(t *testing.T) (c *card, ca string) {
 	t.Cleanup(store.Close)
 
 	ca = string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: store.Certificate().Raw}))
-	c.place = "s3://sites/a?endpoint=" + store.URL + "&region=r"
-	c.configure("berlin", "s3-access-key: old", "s3-endpoint-ca: "+c.write("etc/kitchen/s3-ca.crt", ca),
-		"s3-secret-key-file: "+c.write("etc/kitchen/s3-secret-key", "old-secret\n"))
-	c.backUp("a", "1")
+	c.Place = "s3://sites/a?endpoint=" + store.URL + "&region=r"
+	c.Configure("berlin", "s3-access-key: old", "s3-endpoint-ca: "+c.Write("etc/kitchen/s3-ca.crt", ca),
+		"s3-secret-key-file: "+c.Write("etc/kitchen/s3-secret-key", "old-secret\n"))
+	c.BackUp("a", "1")
 	return c, ca
 }
 
@@ -45,34 +45,34 @@ func TestRestoreCopiesTheFilesOfABucket(t *testing.T) {
 		{"--s3-access-key given --s3-secret-key-file ROOT/home/keys", "given-secret\n", "given"},
 		{"--s3-credentials-file ROOT/home/keys", credentials + "aws_session_token = expires\n", "old"},
 	} {
-		c.wipe()
-		c.write("home/keys", row.content)
-		c.write("home/ca.crt", ca)
-		c.mustRun(machineJob + ownersCA + row.flags)
-		c.must(os.RemoveAll(c.path("home")))
+		c.Wipe()
+		c.Write("home/keys", row.content)
+		c.Write("home/ca.crt", ca)
+		c.MustRun(machineJob + ownersCA + row.flags)
+		c.Must(os.RemoveAll(c.Path("home")))
 
-		config, secret := c.read("etc/kitchen/config.yaml"), c.read("etc/kitchen/s3-secret-key")
-		if strings.Contains(config, c.path("home")) || c.setting("s3-access-key") != row.want {
+		config, secret := c.Read("etc/kitchen/config.yaml"), c.Read("etc/kitchen/s3-secret-key")
+		if strings.Contains(config, c.Path("home")) || c.Setting("s3-access-key") != row.want {
 			t.Fatalf("%s: want the key %q, and no file of the operator; got\n%s", row.flags, row.want, config)
 		}
 		if secret != row.want+"-secret\n" {
 			t.Errorf("%s: got the secret %q, want that of %q", row.flags, secret, row.want)
 		}
-		c.mustRun("backup list")
+		c.MustRun("backup list")
 	}
-	c.wantValue("a", "1")
+	c.WantValue("a", "1")
 }
 
 // TestRestoreKeepsACredentialsFileOfTheMember has a file that another program may renew.
 func TestRestoreKeepsACredentialsFileOfTheMember(t *testing.T) {
 	c, ca := newCardWithBucket(t)
-	c.wipe()
-	c.write("home/ca.crt", ca)
-	file := c.write("etc/renewed", credentials)
-	c.write("etc/kitchen/config.yaml", "s3-credentials-file: "+file+"\n")
+	c.Wipe()
+	c.Write("home/ca.crt", ca)
+	file := c.Write("etc/renewed", credentials)
+	c.Write("etc/kitchen/config.yaml", "s3-credentials-file: "+file+"\n")
 
-	c.mustRun(machineJob + ownersCA + "--s3-credentials-file " + file)
-	if got := c.setting("s3-credentials-file"); got != file {
+	c.MustRun(machineJob + ownersCA + "--s3-credentials-file " + file)
+	if got := c.Setting("s3-credentials-file"); got != file {
 		t.Errorf("got the setting %q, want %q", got, file)
 	}
 }

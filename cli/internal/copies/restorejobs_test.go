@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"limpet/cli/internal/program"
 	"limpet/internal/fileutil"
 	"limpet/internal/testbed/sim"
 )
@@ -17,52 +18,52 @@ const (
 // TestRefusalsChangeNothing has a row for each refusal of each job. The destination has three sites.
 func TestRefusalsChangeNothing(t *testing.T) {
 	c := newCard(t)
-	c.configure("paris")
-	c.write("srv/shop.yaml", k3sToken)
-	c.backUp(bootstrapKey, bootstrapValue)
-	c.wipe()
-	c.configure("oslo")
-	c.mustRun("config set --file CONFIG --unset backup-public-key --unset backup-include")
-	c.backUp()
-	c.wipe()
-	c.configure("berlin")
-	c.backUp("site", "berlin")
+	c.Configure("paris")
+	c.Write("srv/shop.yaml", k3sToken)
+	c.BackUp(bootstrapKey, bootstrapValue)
+	c.Wipe()
+	c.Configure("oslo")
+	c.MustRun("config set --file CONFIG --unset backup-public-key --unset backup-include")
+	c.BackUp()
+	c.Wipe()
+	c.Configure("berlin")
+	c.BackUp("site", "berlin")
 	berlin := sim.TempDir(t)
-	c.must(os.CopyFS(berlin, os.DirFS(c.root)))
+	c.Must(os.CopyFS(berlin, os.DirFS(c.Root)))
 
 	// The states of the card, and other circumstances.
 	installed := func() {
-		c.must(os.CopyFS(c.root, os.DirFS(berlin)))
-		c.install()
+		c.Must(os.CopyFS(c.Root, os.DirFS(berlin)))
+		c.Install()
 	}
 	survived := func() {
-		c.must(os.CopyFS(c.dataDir(), os.DirFS(berlin+"/lib/kitchen")))
-		c.t.Setenv("INSTALL_LIMPET_STEP", "restore")
+		c.Must(os.CopyFS(c.DataDir(), os.DirFS(berlin+"/lib/kitchen")))
+		c.T.Setenv("INSTALL_LIMPET_STEP", "restore")
 	}
-	has := func(name, content string) func() { return func() { c.write(name, content) } }
-	types := func(line string) func() { return func() { c.answer(line) } }
+	has := func(name, content string) func() { return func() { c.Write(name, content) } }
+	types := func(line string) func() { return func() { c.Answer(line) } }
 	otherShop := has("srv/shop.yaml", "mine")
-	noKey := func() { c.t.Setenv("LIMPET_RECOVERY_KEY", "") }
-	noRoot := func() { isRoot = func() bool { return false } }
-	without := func(key string) func() { return func() { c.mustRun("config set --file CONFIG --unset " + key) } }
+	noKey := func() { c.T.Setenv("LIMPET_RECOVERY_KEY", "") }
+	noRoot := func() { program.IsRoot = func() bool { return false } }
+	without := func(key string) func() { return func() { c.MustRun("config set --file CONFIG --unset " + key) } }
 	newMember := func() {
-		c.must(os.RemoveAll(c.dataDir()))
-		useMember(c.t, c.dataDir(), nil)
-		c.t.Setenv("K3S_CONFIG_FILE", c.write("etc/k3s.yaml", "data-dir: "+c.path("k3s")))
-		c.write("k3s/server/token", "K10abc::server:new\n")
+		c.Must(os.RemoveAll(c.DataDir()))
+		useMember(c.T, c.DataDir(), nil)
+		c.T.Setenv("K3S_CONFIG_FILE", c.Write("etc/k3s.yaml", "data-dir: "+c.Path("k3s")))
+		c.Write("k3s/server/token", "K10abc::server:new\n")
 	}
 	runsElsewhere := func() {
-		c.must(os.CopyFS(c.root, os.DirFS(berlin)))
-		dir := newDataDir(c.t)
-		c.must(os.CopyFS(dir, os.DirFS(c.dataDir())))
-		c.mustRun("config set --file CONFIG --force --unset backup --unset backup-include --data-dir " + dir)
-		c.start()
-		c.wipe()
+		c.Must(os.CopyFS(c.Root, os.DirFS(berlin)))
+		dir := newDataDir(c.T)
+		c.Must(os.CopyFS(dir, os.DirFS(c.DataDir())))
+		c.MustRun("config set --file CONFIG --force --unset backup --unset backup-include --data-dir " + dir)
+		c.Start()
+		c.Wipe()
 	}
 	locked := func() {
-		lock, err := os.Open(filepath.Dir(c.config()))
-		c.must(err, fileutil.TryLock(lock))
-		c.t.Cleanup(func() { _ = lock.Close() })
+		lock, err := os.Open(filepath.Dir(c.Config()))
+		c.Must(err, fileutil.TryLock(lock))
+		c.T.Cleanup(func() { _ = lock.Close() })
 	}
 
 	const (
@@ -129,13 +130,13 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		{given{survived}, berlinJob + "-- --snapshot-schedule never", "could not start with the restored settings"},
 	} {
 		t.Run(row.line, func(t *testing.T) {
-			c.use(t)
-			c.wipe()
+			c.Use(t)
+			c.Wipe()
 			for _, prepare := range row.given {
 				prepare()
 			}
-			c.wantRefusal(row.line, row.want)
-			c.wantServiceLog()
+			c.WantRefusal(row.line, row.want)
+			c.WantServiceLog()
 		})
 	}
 }
@@ -143,34 +144,34 @@ func TestRefusalsChangeNothing(t *testing.T) {
 // TestEachJob restores the same backup in each way.
 func TestEachJob(t *testing.T) {
 	c := newCard(t)
-	c.configure("berlin")
-	c.backUp("a", "old", "a", "new")
-	key := c.read("etc/tls/server.key")
+	c.Configure("berlin")
+	c.BackUp("a", "old", "a", "new")
+	key := c.Read("etc/tls/server.key")
 	wantFiles := func() {
 		t.Helper()
-		if c.read("etc/tls/server.key") != key || c.read("srv/shop.yaml") != "berlin" {
-			t.Errorf("the key or the included file is not restored: got %v", c.files())
+		if c.Read("etc/tls/server.key") != key || c.Read("srv/shop.yaml") != "berlin" {
+			t.Errorf("the key or the included file is not restored: got %v", c.Files())
 		}
 	}
 
-	c.must(os.RemoveAll(c.path("etc")), os.RemoveAll(c.path("srv")))
+	c.Must(os.RemoveAll(c.Path("etc")), os.RemoveAll(c.Path("srv")))
 	t.Setenv("INSTALL_LIMPET_STEP", "restore")
-	wantTexts(t, c.mustRun(machineJob), "has survived, and was kept")
+	wantTexts(t, c.MustRun(machineJob), "has survived, and was kept")
 	wantFiles()
-	c.wantValue("a", "new")
+	c.WantValue("a", "new")
 
-	c.must(os.RemoveAll(c.path("srv")))
-	c.mustRun("restore --files ROOT/srv")
+	c.Must(os.RemoveAll(c.Path("srv")))
+	c.MustRun("restore --files ROOT/srv")
 	wantFiles()
 
-	c.wipe()
-	wantTexts(t, c.mustRun(machineJob), "restored revision 3 ")
+	c.Wipe()
+	wantTexts(t, c.MustRun(machineJob), "restored revision 3 ")
 	wantFiles()
-	c.wantServiceLog()
+	c.WantServiceLog()
 
-	c.install()
-	c.answer("yes")
-	wantTexts(t, c.mustRun("restore --rev 2"), "read revision 2 ", "the old data is in")
-	c.wantServiceLog("stop k3s", "stop kitchen", "start kitchen", "start k3s")
-	c.wantValue("a", "old")
+	c.Install()
+	c.Answer("yes")
+	wantTexts(t, c.MustRun("restore --rev 2"), "read revision 2 ", "the old data is in")
+	c.WantServiceLog("stop k3s", "stop kitchen", "start kitchen", "start k3s")
+	c.WantValue("a", "old")
 }

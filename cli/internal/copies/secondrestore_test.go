@@ -25,44 +25,6 @@ func restoreJSON(t *testing.T, args ...string) (out server.Restored) {
 	return out
 }
 
-// useMember starts a member, writes to it, calls before with its address, and stops it. It returns the last revision.
-func useMember(t *testing.T, dir string, before func(at string), changes ...func(*server.Config)) int64 {
-	t.Helper()
-	at, stop := runMember(t, dir, changes...)
-	defer stop()
-	put, err := connectTo(t, at).Put(t.Context(), "k", "v")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if before != nil {
-		before(at)
-	}
-	return put.Header.Revision
-}
-
-// savedSnapshotFile returns a snapshot of revision 2.
-func savedSnapshotFile(t *testing.T) string {
-	t.Helper()
-	file := filepath.Join(sim.TempDir(t), "saved.db")
-	useMember(t, newDataDir(t), func(at string) { mustRun(t, "snapshot", "save", "--endpoints", at, file) })
-	return file
-}
-
-// newDataDir returns a path that has nothing beside it.
-func newDataDir(t *testing.T) string { return filepath.Join(sim.TempDir(t), "limpet") }
-
-func shipTo(place string) func(*server.Config) {
-	return func(c *server.Config) { c.Backup.Place, c.Backup.Interval = place, shortestInterval }
-}
-
-func awaitShipped(t *testing.T) func(at string) {
-	return func(at string) {
-		testtime.Until(t, "the backup to be up to date", func() bool {
-			return strings.Contains(mustRun(t, "status", "--endpoints", at), "up to date")
-		})
-	}
-}
-
 // TestSecondRestoreBeginsAbove leaves one kind of trace of a first restore each time.
 func TestSecondRestoreBeginsAbove(t *testing.T) {
 	testtime.Long(t)
@@ -250,9 +212,9 @@ func TestRestoreWithoutTheConfigurationFile(t *testing.T) {
 
 func TestRestoreFromABackupMissesNoTrace(t *testing.T) {
 	c := newCard(t)
-	c.configure("berlin")
-	c.backUp("a", "1")
-	if out := c.mustRun("restore --data-dir " + newDataDir(t)); strings.Contains(out, "no trace") {
+	c.Configure("berlin")
+	c.BackUp("a", "1")
+	if out := c.MustRun("restore --data-dir " + newDataDir(t)); strings.Contains(out, "no trace") {
 		t.Errorf("an earlier restore would be in the backup, but got %s", out)
 	}
 }
@@ -261,12 +223,12 @@ func TestRestoreFromABackupMissesNoTrace(t *testing.T) {
 func TestRestoreBeforeTheFirstSnapshot(t *testing.T) {
 	snapshot := savedSnapshotFile(t)
 	c := newCard(t)
-	c.configure("berlin")
-	c.backUp("a", "1")
-	c.install()
-	c.must(os.RemoveAll(filepath.Join(c.dataDir(), server.SnapshotsName)))
+	c.Configure("berlin")
+	c.BackUp("a", "1")
+	c.Install()
+	c.Must(os.RemoveAll(filepath.Join(c.DataDir(), server.SnapshotsName)))
 
-	if out := c.mustRun("restore --yes " + snapshot); strings.Contains(out, "could not be searched") {
+	if out := c.MustRun("restore --yes " + snapshot); strings.Contains(out, "could not be searched") {
 		t.Errorf("nothing is missing, but got %s", out)
 	}
 }

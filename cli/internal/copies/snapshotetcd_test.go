@@ -1,11 +1,7 @@
 package copies
 
 import (
-	"archive/zip"
-	"bytes"
 	"encoding/json"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,41 +10,6 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
-
-// fetchAsEtcdctl returns the snapshot that a client of etcd gets from a member.
-func fetchAsEtcdctl(t *testing.T, at string) []byte {
-	t.Helper()
-	resp, err := connectTo(t, at).SnapshotWithVersion(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, err := io.ReadAll(resp.Snapshot)
-	if err := errors.Join(err, resp.Snapshot.Close()); err != nil {
-		t.Fatal(err)
-	}
-	return data
-}
-
-// writeAsK3s writes a snapshot into a folder as k3s does, as a zip file if the name says so, and returns the path.
-func writeAsK3s(t *testing.T, dir, name string, snapshot []byte) string {
-	t.Helper()
-	if filepath.Ext(name) == ".zip" {
-		var out bytes.Buffer
-		z := zip.NewWriter(&out)
-		w, err := z.Create(name[:len(name)-len(".zip")])
-		if err == nil {
-			_, err = w.Write(snapshot)
-		}
-		if err := errors.Join(err, z.Close()); err != nil {
-			t.Fatal(err)
-		}
-		snapshot = out.Bytes()
-	}
-	if err := os.WriteFile(filepath.Join(dir, name), snapshot, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return filepath.Join(dir, name)
-}
 
 // TestSnapshotsOfEtcd checks that the commands read snapshots in etcd's format, also as k3s keeps them.
 func TestSnapshotsOfEtcd(t *testing.T) {

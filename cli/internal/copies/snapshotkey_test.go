@@ -6,7 +6,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -15,24 +14,6 @@ import (
 	"limpet/internal/testbed/sim"
 	"limpet/server"
 )
-
-// wantOutput runs a command line whose output must match a regular expression.
-func wantOutput(t *testing.T, pattern string, args ...string) {
-	t.Helper()
-	if out := mustRun(t, args...); !regexp.MustCompile("(?s)" + pattern).MatchString(out) {
-		t.Errorf("limpet %s: got %q, want %q", strings.Join(args, " "), out, pattern)
-	}
-}
-
-// wantNoTemporaryFiles checks that limpet has left no temporary files in the folders.
-func wantNoTemporaryFiles(t *testing.T, folders ...string) {
-	t.Helper()
-	for _, folder := range folders {
-		if left, err := filepath.Glob(filepath.Join(folder, "*limpet-*")); err != nil || len(left) > 0 {
-			t.Errorf("temporary files: %q, %v", left, err)
-		}
-	}
-}
 
 // TestEncryptedSnapshots saves snapshots of a member that has a public key and no --backup, and reads them with
 // all commands.

@@ -38,3 +38,6 @@ var LacksUserNamespaces = sync.OnceValue(func() bool {
 	state, err := process.Wait()
 	return err == nil && state.ExitCode() == 1
 })
+
+// IsRoot reports whether this process runs as root. It is a variable for tests.
+var IsRoot = func() bool { return os.Geteuid() == 0 }
