@@ -16,6 +16,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -150,22 +151,22 @@ func (s backupCluster) printChecks(w io.Writer) {
 
 // verifyLine also returns a result with errNotWhole and with archive.ErrNoKey.
 func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err error) {
-	folder, err := openImportFolder("", cmdline.TempDir(c), "")
+	folder, err := workdir.Open("", cmdline.TempDir(c), "")
 	if err != nil {
 		return result, err
 	}
-	defer func() { err = errors.Join(err, folder.close()) }()
+	defer func() { err = errors.Join(err, folder.Close()) }()
 	progress := printer.NewProgressLine("reading")
 	defer progress.Clear()
 	l.Progress = progress.Update
 	if err := l.Verify(c.Context); err != nil {
 		return result, err
 	}
-	m, err := l.Restore(c.Context, archive.Target{}, folder.database())
+	m, err := l.Restore(c.Context, archive.Target{}, folder.Database())
 	switch {
 	case err == nil:
 		result.Restored = &m
-		err = result.readFiles(c.Context, l, folder.database())
+		err = result.readFiles(c.Context, l, folder.Database())
 	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0, errors.Is(err, archive.ErrNotInBackup):
 		err = nil
 	case sqlstore.IsDiskFull(err):

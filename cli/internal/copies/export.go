@@ -18,6 +18,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/internal/setup"
@@ -122,7 +123,7 @@ func exportKeys(c *cli.Context) error {
 }
 
 func copyToEtcd(ctx context.Context, c *cli.Context, from, to *clientv3.Client) error {
-	progress, done := showProgress(os.Stderr)
+	progress, done := workdir.ShowProgress(os.Stderr)
 	e := &migrate.Export{From: from, To: to, Prefix: c.String("prefix"), Force: c.Bool("force"), Progress: progress}
 	out, err := e.Run(ctx)
 	done()
@@ -144,7 +145,7 @@ func copyToEtcd(ctx context.Context, c *cli.Context, from, to *clientv3.Client) 
 // writeKeys writes the keys to a file. The file gets its name when it is complete.
 func writeKeys(ctx context.Context, c *cli.Context, from *clientv3.Client) (err error) {
 	out := c.String("out")
-	progress, done := showProgress(os.Stderr)
+	progress, done := workdir.ShowProgress(os.Stderr)
 	defer done()
 	if out == "-" {
 		_, _, err := migrate.Dump(ctx, from, c.String("prefix"), c.App.Writer, nil)

@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
@@ -136,7 +137,7 @@ func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Content
 	if err != nil {
 		return err
 	}
-	progress, done := showProgress(os.Stderr)
+	progress, done := workdir.ShowProgress(os.Stderr)
 	made, err := migrate.WriteEtcd(c.Context, database, draft.File(), progress)
 	done()
 	switch {

@@ -35,18 +35,6 @@ func TestPowerCutAfterCommands(t *testing.T) {
 	}
 }
 
-func TestPowerCutKeepsMarkerOfImport(t *testing.T) {
-	root := sim.TempDir(t)
-	disk := pointtest.Watch(t, root)
-	disk.WantSyncedBefore("sync", filepath.Base(new(importFolder).markFile()), "data.import")
-	folder, err := openImportFolder(root+"/data", "", "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = folder.lock.Close() }()
-	disk.WantSynced()
-}
-
 func TestPowerCutKeepsRedirectedRecoveryKey(t *testing.T) {
 	root := sim.TempDir(t)
 	file, err := os.Create(root + "/key")

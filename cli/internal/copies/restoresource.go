@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/lazy"
 	"limpet/migrate"
 )
@@ -37,22 +38,22 @@ func isKine(file string) bool {
 
 // withKine is withSnapshot for the SQLite file of k3s.
 func withKine(c *cli.Context, file string, do snapshotFunc) (err error) {
-	folder, err := openImportFolder(c.String("data-dir"), c.String("temp-dir"), file)
+	folder, err := workdir.Open(c.String("data-dir"), c.String("temp-dir"), file)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, folder.close()) }()
+	defer func() { err = errors.Join(err, folder.Close()) }()
 	src, err := migrate.OpenKine(file)
 	if err != nil {
 		return err
 	}
-	progress, done := showProgress(os.Stderr)
-	s, err := copySource(c, src, folder.database(), progress)
+	progress, done := workdir.ShowProgress(os.Stderr)
+	s, err := workdir.Copy(c, src, folder.Database(), progress)
 	done()
 	if err := errors.Join(err, src.Close()); err != nil {
 		return err
 	}
 	printRevisionNotes(c.App.ErrWriter, s.Notes, nil)
 	// The import has compared the hashes of both sides.
-	return do(file, &backup.Contents{Hashed: true, Revision: s.Revision}, &backup.Database{Path: folder.database()})
+	return do(file, &backup.Contents{Hashed: true, Revision: s.Revision}, &backup.Database{Path: folder.Database()})
 }

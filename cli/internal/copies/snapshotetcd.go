@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
+	"limpet/cli/internal/copies/workdir"
 	"limpet/internal/plural"
 	"limpet/migrate"
 )
@@ -27,16 +27,16 @@ func readEtcdContents(c *cli.Context, title string, contents *backup.Contents, d
 func withImported(
 	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do snapshotFunc,
 ) (err error) {
-	folder, err := openImportFolder(c.String("data-dir"), cmdline.TempDir(c), d.Path)
+	folder, err := workdir.Open(c.String("data-dir"), cmdline.TempDir(c), d.Path)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, folder.close()) }()
-	if err := folder.checkSpace(contents.Bytes); err != nil {
+	defer func() { err = errors.Join(err, folder.Close()) }()
+	if err := folder.CheckSpace(contents.Bytes); err != nil {
 		return err
 	}
 	convert := func(ctx context.Context, src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
-		return migrate.Import(ctx, src, folder.database(), progress)
+		return migrate.Import(ctx, src, folder.Database(), progress)
 	}
 	summary, err := readEtcd(c.Context, title, contents, d, convert)
 	if err != nil {
@@ -47,7 +47,7 @@ func withImported(
 	for _, note := range summary.Notes {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
 	}
-	return do(title, contents, &backup.Database{Path: folder.database()})
+	return do(title, contents, &backup.Database{Path: folder.Database()})
 }
 
 // readEtcd calls read with a snapshot of etcd, and copies the summary into contents.
@@ -59,7 +59,7 @@ func readEtcd(
 	if err != nil {
 		return nil, &etcdSnapshotError{err, d.Path, title}
 	}
-	progress, done := showProgress(os.Stderr)
+	progress, done := workdir.ShowProgress(os.Stderr)
 	defer done()
 	s, err := read(ctx, src, progress)
 	if err := errors.Join(err, src.Close()); err != nil {
@@ -88,11 +88,11 @@ func (e *etcdSnapshotError) Unwrap() []error {
 }
 
 // openEtcdFile opens the file for limpet import etcd. If it is compressed, it is unpacked beside folder.
-func openEtcdFile(c *cli.Context, file string, folder *importFolder) (migrate.Source, error) {
+func openEtcdFile(c *cli.Context, file string, folder *workdir.Folder) (migrate.Source, error) {
 	if packed, err := backup.IsCompressed(file); err != nil || !packed {
 		return migrate.OpenEtcd(file) // it reports what is wrong with the file
 	}
-	contents, d, err := backup.Opening{Title: file, Spool: filepath.Dir(folder.path), Etcd: true}.Open(c.Context, file)
+	contents, d, err := backup.Opening{Title: file, Spool: folder.Parent(), Etcd: true}.Open(c.Context, file)
 	if err == nil && contents.Etcd {
 		src, err := migrate.OpenEtcd(d.Path)
 		if err != nil {

@@ -1,4 +1,4 @@
-package copies
+package workdir
 
 import (
 	"errors"
@@ -13,10 +13,10 @@ import (
 	"limpet/safefile"
 )
 
-// importFolder is the folder in which an import writes its files until they are complete. It is beside the data
+// Folder is the folder in which an import writes its files until they are complete. It is beside the data
 // directory, or below --temp-dir, and locked while it is used. A marker file, which is written first, tells it
 // from folders that limpet has not made.
-type importFolder struct {
+type Folder struct {
 	path string
 	lock *os.File
 }
@@ -24,15 +24,15 @@ type importFolder struct {
 // importMarkerName is the name of the marker file, which is empty.
 const importMarkerName = "made-by-limpet-import"
 
-// openImportFolder creates the folder and locks it. If an interrupted import has left one, it removes the files
+// Open creates the folder and locks it. If an interrupted import has left one, it removes the files
 // of that import, but never any others. It refuses a source that is in the folder. If temp is set, it always
 // creates a new folder there.
-func openImportFolder(dataDir, temp, source string) (*importFolder, error) {
+func Open(dataDir, temp, source string) (*Folder, error) {
 	dir, err := filepath.Abs(dataDir)
 	if err != nil {
 		return nil, err
 	}
-	folder := &importFolder{path: dir + ".import"}
+	folder := &Folder{path: dir + ".import"}
 	if temp != "" {
 		if folder.path, err = os.MkdirTemp(temp, "limpet-import-"); err != nil {
 			return nil, &fileutil.NotWritableError{Dir: temp, Err: safefile.WithoutPath(err)}
@@ -49,7 +49,7 @@ func openImportFolder(dataDir, temp, source string) (*importFolder, error) {
 	return folder, nil
 }
 
-func (folder *importFolder) createBesideDataDir(source string) error {
+func (folder *Folder) createBesideDataDir(source string) error {
 	if source != "" && folder.contains(source) {
 		return fmt.Errorf("%s is in %s, where limpet import removes old files: move it elsewhere first",
 			source, folder.path)
@@ -64,7 +64,7 @@ func (folder *importFolder) createBesideDataDir(source string) error {
 }
 
 // explainCreateError adds what to do if the folder cannot be created.
-func (folder *importFolder) explainCreateError(err error) error {
+func (folder *Folder) explainCreateError(err error) error {
 	if errors.Is(err, os.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		return fmt.Errorf("cannot create a temporary directory next to the data directory: %w; give --temp-dir, "+
 			"or run the command as root: the owner of the data directory will own the files", err)
@@ -72,7 +72,7 @@ func (folder *importFolder) explainCreateError(err error) error {
 	return fmt.Errorf("cannot create the temporary directory: %w", err)
 }
 
-func (folder *importFolder) lockAndCheck() error {
+func (folder *Folder) lockAndCheck() error {
 	if err := fileutil.TryLock(folder.lock); err != nil {
 		return fmt.Errorf("another limpet import uses %s: wait until it has ended", folder.path)
 	}
@@ -97,7 +97,7 @@ func (folder *importFolder) lockAndCheck() error {
 }
 
 // writeMarker writes the marker file, before any other file.
-func (folder *importFolder) writeMarker() error {
+func (folder *Folder) writeMarker() error {
 	f, err := os.OpenFile(folder.markFile(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return folder.explainCreateError(err)
@@ -106,12 +106,19 @@ func (folder *importFolder) writeMarker() error {
 		safefile.SyncDir(folder.path), safefile.SyncDir(filepath.Dir(folder.path)))
 }
 
-func (folder *importFolder) markFile() string { return filepath.Join(folder.path, importMarkerName) }
-func (folder *importFolder) database() string { return filepath.Join(folder.path, "limpet.db") }
-func (folder *importFolder) snapshot() string { return filepath.Join(folder.path, "snapshot.db") }
+func (folder *Folder) markFile() string { return filepath.Join(folder.path, importMarkerName) }
 
-// checkSpace returns an error if the disk has fewer free bytes than that.
-func (folder *importFolder) checkSpace(bytes int64) error {
+// Database returns the path of the database that is built.
+func (folder *Folder) Database() string { return filepath.Join(folder.path, "limpet.db") }
+
+// Snapshot returns the path for a downloaded snapshot.
+func (folder *Folder) Snapshot() string { return filepath.Join(folder.path, "snapshot.db") }
+
+// Parent returns the directory that contains the folder.
+func (folder *Folder) Parent() string { return filepath.Dir(folder.path) }
+
+// CheckSpace returns an error if the disk has fewer free bytes than that.
+func (folder *Folder) CheckSpace(bytes int64) error {
 	space, err := fileutil.SpaceOf(folder.path)
 	if err != nil || space.Free >= bytes {
 		return nil // a full disk is reported when the file is written
@@ -122,15 +129,15 @@ func (folder *importFolder) checkSpace(bytes int64) error {
 }
 
 // files returns all files that an import may write here, with SQLite's own.
-func (folder *importFolder) files() []string {
-	files := []string{folder.snapshot()}
-	for _, db := range []string{folder.database(), folder.database() + ".building"} {
+func (folder *Folder) files() []string {
+	files := []string{folder.Snapshot()}
+	for _, db := range []string{folder.Database(), folder.Database() + ".building"} {
 		files = append(files, db, db+"-journal", db+"-wal", db+"-shm")
 	}
 	return files
 }
 
-func (folder *importFolder) removeFiles() error {
+func (folder *Folder) removeFiles() error {
 	var errs []error
 	for _, file := range folder.files() {
 		if err := os.Remove(file); !errors.Is(err, os.ErrNotExist) {
@@ -140,8 +147,8 @@ func (folder *importFolder) removeFiles() error {
 	return errors.Join(errs...)
 }
 
-// close removes the folder, unless there are files that the import has not written, and unlocks it.
-func (folder *importFolder) close() error {
+// Close removes the folder, unless there are files that the import has not written, and unlocks it.
+func (folder *Folder) Close() error {
 	err := folder.removeFiles()
 	if err == nil {
 		err = os.Remove(folder.markFile())
@@ -155,7 +162,7 @@ func (folder *importFolder) close() error {
 }
 
 // contains reports whether a file is in the folder, also if its path leads through links.
-func (folder *importFolder) contains(file string) bool {
+func (folder *Folder) contains(file string) bool {
 	at, err := filepath.EvalSymlinks(file)
 	if err == nil {
 		at, err = filepath.Abs(at)

@@ -1,0 +1,3 @@
+package workdir_test
+
+import _ "limpet/cli" // for clitest.NewApp

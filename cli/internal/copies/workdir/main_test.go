@@ -1,0 +1,8 @@
+package workdir
+
+import "limpet/cli/internal/clitest"
+
+var (
+	cleanEnv = clitest.CleanEnv
+	limpet   = clitest.Limpet
+)
