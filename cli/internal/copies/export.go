@@ -18,6 +18,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
@@ -100,20 +101,20 @@ func exportKeys(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	source, target := memberChoice{Client: mc, role: "source"}, memberChoice{role: "target"}
+	source, target := sourcemember.Choice{Client: mc, Role: "source"}, sourcemember.Choice{Role: "target"}
 	if c.String("to") != "" {
 		if target.Client, err = connect.NewRemoteClient(c, "to", "to-"); err != nil {
 			return err
 		}
 	}
 
-	err = source.use(c.Context, c, func(ctx context.Context, from *sourceMember) error {
+	err = source.Use(c.Context, c, func(ctx context.Context, from *sourcemember.Member) error {
 		_, _ = fmt.Fprintln(c.App.ErrWriter, "note: history, users, roles and keys of the v2 API are not exported")
 		if target.Client == nil {
-			return writeKeys(ctx, c, from.client)
+			return writeKeys(ctx, c, from.Client)
 		}
-		return target.use(ctx, c, func(ctx context.Context, to *sourceMember) error {
-			return copyToEtcd(ctx, c, from.client, to.client)
+		return target.Use(ctx, c, func(ctx context.Context, to *sourcemember.Member) error {
+			return copyToEtcd(ctx, c, from.Client, to.Client)
 		})
 	})
 	if errors.Is(err, rpctypes.ErrPermissionDenied) {

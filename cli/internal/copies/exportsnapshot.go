@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
@@ -48,14 +49,14 @@ func exportEtcdSnapshot(c *cli.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	source := memberChoice{Client: mc, role: "source", acceptsStale: true}
-	return source.use(c.Context, c, func(_ context.Context, member *sourceMember) error {
+	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
+	return source.Use(c.Context, c, func(_ context.Context, member *sourcemember.Member) error {
 		progress := printer.NewProgressLine("receiving")
-		taking := backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update}
+		taking := backup.Taking{Source: member.SnapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update}
 		t, err := backup.Take(c.Context, taking)
 		progress.Clear()
 		if err != nil {
-			return mc.Explain(member.endpoint, explainSnapshotError(err))
+			return mc.Explain(member.Endpoint, explainSnapshotError(err))
 		}
 		return errors.Join(writeEtcdSnapshot(c, t.Path(), t.Contents, file), t.Drop())
 	})

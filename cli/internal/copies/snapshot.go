@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
 	"time"
@@ -14,11 +13,11 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
-	"limpet/internal/snapshotcall"
 )
 
 // SnapshotCommand returns limpet snapshot.
@@ -108,47 +107,6 @@ func saveCommand() *cli.Command {
 	}
 }
 
-// snapshotSource returns a source that streams a snapshot of the member. It fails if no data arrives for the
-// time of patience. Before its last bytes, the member finishes a check of its whole database, and sends nothing. So
-// near the end, each MB adds a second.
-func (member *sourceMember) snapshotSource(patience time.Duration) backup.Source {
-	return func(ctx context.Context, size func(int64) error, w io.Writer) error {
-		if err := size(member.status.DbSize); err != nil {
-			return err
-		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		var received int64
-		stalled := time.AfterFunc(patience, func() {
-			cancel(fmt.Errorf("the member sent nothing for %v or longer (--timeout)", patience))
-		})
-		defer stalled.Stop()
-		resp, err := member.client.SnapshotWithVersion(snapshotcall.AskForOwnFormat(ctx))
-		if err != nil {
-			return errors.Join(context.Cause(ctx), err)
-		}
-		_, err = io.Copy(writerFunc(func(p []byte) (int, error) {
-			stalled.Stop() // a slow disk of this machine is not the member's silence
-			received += int64(len(p))
-			limit := patience
-			if received > member.status.DbSize/10*9 {
-				limit += time.Duration(member.status.DbSize/1e6) * time.Second
-			}
-			defer stalled.Reset(limit)
-			return w.Write(p)
-		}), resp.Snapshot)
-		if cause := context.Cause(ctx); err != nil && cause != nil {
-			err = cause
-		}
-		return errors.Join(err, resp.Snapshot.Close())
-	}
-}
-
-type writerFunc func([]byte) (int, error)
-
-// Write implements io.Writer.
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
-
 // savedSnapshot is what limpet snapshot save prints as JSON.
 type savedSnapshot struct {
 	Location string `json:"location"`
@@ -158,38 +116,38 @@ type savedSnapshot struct {
 
 // saveSnapshot takes a snapshot and stores it in a place, or in a file if to is nil.
 func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file string) error {
-	source := memberChoice{Client: mc, role: "source", acceptsStale: true}
-	return source.use(c.Context, c, func(_ context.Context, member *sourceMember) error {
+	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
+	return source.Use(c.Context, c, func(_ context.Context, member *sourcemember.Member) error {
 		d, inFolder := to.(backup.Dir)
 		switch {
 		case to == nil:
-			return member.save(c, mc, nil, file, filepath.Dir(file))
+			return saveFrom(c, member, mc, nil, file, filepath.Dir(file))
 		case !inFolder:
-			return member.save(c, mc, to, "", cmdline.TempDir(c))
+			return saveFrom(c, member, mc, to, "", cmdline.TempDir(c))
 		}
 		if err := d.Create(); err != nil {
 			return err
 		}
-		return backup.WriteIn(d.Path, func() error { return member.save(c, mc, d, "", d.Path) })
+		return backup.WriteIn(d.Path, func() error { return saveFrom(c, member, mc, d, "", d.Path) })
 	})
 }
 
-// save does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
-func (member *sourceMember) save(c *cli.Context, mc *connect.Client, to backup.Place, file, spool string) error {
-	series := backup.Series(c.String("snapshot-name"), member.name, member.status.GetHeader().GetClusterId())
+// saveFrom does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
+func saveFrom(c *cli.Context, member *sourcemember.Member, mc *connect.Client, to backup.Place, file, spool string) error {
+	series := backup.Series(c.String("snapshot-name"), member.Name, member.Status.GetHeader().GetClusterId())
 	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
 		removeLeftovers(c, to, series)
 	}
-	key, err := keyForSave(c, member.publicKey, to, spool)
+	key, err := keyForSave(c, member.PublicKey, to, spool)
 	if err != nil {
 		return err
 	}
 	progress := printer.NewProgressLine("saving")
-	taking := backup.Taking{Source: member.snapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update}
+	taking := backup.Taking{Source: member.SnapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update}
 	t, err := takeEncrypted(c, taking, key)
 	progress.Clear()
 	if err != nil {
-		return mc.Explain(member.endpoint, err)
+		return mc.Explain(member.Endpoint, err)
 	}
 	out := savedSnapshot{Contents: t.Contents}
 	if to == nil {

@@ -2,19 +2,13 @@ package copies
 
 import (
 	"cmp"
-	"context"
 
 	"github.com/urfave/cli/v2"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
 	"limpet/internal/encryption"
-	"limpet/internal/snapshotcall"
 )
 
 const publicKeyName = "backup-public-key"
@@ -25,16 +19,6 @@ func publicKeyFlag() cli.Flag {
 		Usage: "encrypt the snapshot with this public key in any destination; " +
 			"an empty value disables encryption (default: the member's key)",
 	}
-}
-
-// askStatusAndKey returns the status of a member, and its public key. The member is asked since it may have the key
-// from its cluster, and not from a configuration file.
-func askStatusAndKey(ctx context.Context, client *clientv3.Client) (_ *pb.StatusResponse, publicKey string, _ error) {
-	var header metadata.MD
-	maintenance := clientv3.RetryMaintenanceClient(client, client.ActiveConnection())
-	ctx = snapshotcall.AskForKey(ctx)
-	st, err := maintenance.Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true), grpc.Header(&header))
-	return st, snapshotcall.Key(header), clientv3.ContextError(ctx, err)
 }
 
 // keyForSave returns the key with which limpet snapshot save encrypts, which may be none. to is nil for a FILE.

@@ -1,4 +1,4 @@
-package copies
+package sourcemember
 
 import (
 	"context"
@@ -50,15 +50,15 @@ func TestSnapshotTimeout(t *testing.T) {
 		"the member hangs at the end":   {member: pausingMember{beforePart: last, pause: time.Hour}, fails: true},
 	} {
 		testtime.Simulate(t, func(t *testing.T) {
-			member := &sourceMember{
-				client: &clientv3.Client{Maintenance: c.member},
-				status: &pb.StatusResponse{DbSize: snapshotParts * 1e6},
+			member := &Member{
+				Client: &clientv3.Client{Maintenance: c.member},
+				Status: &pb.StatusResponse{DbSize: snapshotParts * 1e6},
 			}
 			disk := writerFunc(func(p []byte) (int, error) {
 				time.Sleep(c.eachWrite)
 				return len(p), nil
 			})
-			err := member.snapshotSource(patience)(t.Context(), func(int64) error { return nil }, disk)
+			err := member.SnapshotSource(patience)(t.Context(), func(int64) error { return nil }, disk)
 			if (err != nil) != c.fails {
 				t.Errorf("%s: got the error %v", name, err)
 			}

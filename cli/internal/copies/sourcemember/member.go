@@ -1,4 +1,4 @@
-package copies
+package sourcemember
 
 import (
 	"context"
@@ -11,8 +11,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	"limpet/cli/connect"
+	"limpet/internal/snapshotcall"
 )
 
 // Invariant: a command that copies from a running cluster has its proof of freshness and its data from one member. A
@@ -20,29 +23,29 @@ import (
 
 const unconfirmedText = "no leader confirms that it is up to date"
 
-// sourceMember is the member from which a command copies.
-type sourceMember struct {
-	client   *clientv3.Client // has only this endpoint
-	endpoint string
-	name     string             // or its ID, if the name is not known
-	status   *pb.StatusResponse // nil if the server has none
+// Member is the member from which a command copies.
+type Member struct {
+	Client   *clientv3.Client // has only this endpoint
+	Endpoint string
+	Name     string             // or its ID, if the name is not known
+	Status   *pb.StatusResponse // nil if the server has none
 
-	publicKey string   // its --backup-public-key
+	PublicKey string   // its --backup-public-key
 	doubts    []string // warnings about its data
 }
 
-// memberChoice chooses one of the endpoints of a client.
-type memberChoice struct {
+// Choice chooses one of the endpoints of a client.
+type Choice struct {
 	*connect.Client
-	role string // "source" or "target", for messages
-	// acceptsStale is for snapshots of limpet, which must also be possible when the quorum is lost.
-	acceptsStale bool
+	Role string // "source" or "target", for messages
+	// AcceptsStale is for snapshots of limpet, which must also be possible when the quorum is lost.
+	AcceptsStale bool
 }
 
-// use calls do with the first member that is up to date and intact. If there is none, it takes the first with the
+// Use calls do with the first member that is up to date and intact. If there is none, it takes the first with the
 // fewest doubts, and warns. The context for do ends when the connection is lost.
-func (m memberChoice) use(ctx context.Context, c *cli.Context, do func(context.Context, *sourceMember) error) error {
-	var found []*sourceMember
+func (m Choice) Use(ctx context.Context, c *cli.Context, do func(context.Context, *Member) error) error {
+	var found []*Member
 	var errs []error
 	for _, endpoint := range m.Endpoints {
 		member, err := m.ask(ctx, endpoint)
@@ -53,7 +56,7 @@ func (m memberChoice) use(ctx context.Context, c *cli.Context, do func(context.C
 			errs = append(errs, err)
 			continue
 		}
-		defer func() { _ = member.client.Close() }()
+		defer func() { _ = member.Client.Close() }()
 		found = append(found, member)
 		if len(member.doubts) == 0 {
 			break
@@ -63,12 +66,12 @@ func (m memberChoice) use(ctx context.Context, c *cli.Context, do func(context.C
 		return errors.Join(errs...)
 	}
 
-	best := slices.MinFunc(found, func(a, b *sourceMember) int { return len(a.doubts) - len(b.doubts) })
+	best := slices.MinFunc(found, func(a, b *Member) int { return len(a.doubts) - len(b.doubts) })
 	for _, doubt := range best.doubts {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the %s is member %s, and %s\n", m.role, best.name, doubt)
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the %s is member %s, and %s\n", m.Role, best.Name, doubt)
 	}
 
-	there, stop := m.WhileConnected(ctx, best.client, "the "+m.role+", "+best.endpoint+",")
+	there, stop := m.WhileConnected(ctx, best.Client, "the "+m.Role+", "+best.Endpoint+",")
 	defer stop()
 	err := do(there, best)
 	if context.Cause(ctx) != nil { // the other side of an export is lost, which its own call reports
@@ -78,12 +81,12 @@ func (m memberChoice) use(ctx context.Context, c *cli.Context, do func(context.C
 }
 
 // ask returns the member at an endpoint. The caller must close its client.
-func (m memberChoice) ask(ctx context.Context, endpoint string) (*sourceMember, error) {
+func (m Choice) ask(ctx context.Context, endpoint string) (*Member, error) {
 	client, err := m.EtcdClient(endpoint)
 	if err != nil {
 		return nil, err
 	}
-	member := &sourceMember{client: client, endpoint: endpoint}
+	member := &Member{Client: client, Endpoint: endpoint}
 
 	ctx, cancel := context.WithTimeout(ctx, m.Timeout)
 	defer cancel()
@@ -94,7 +97,7 @@ func (m memberChoice) ask(ctx context.Context, endpoint string) (*sourceMember, 
 	statusErr := <-described
 
 	switch {
-	case m.acceptsStale:
+	case m.AcceptsStale:
 		if err != nil {
 			member.doubts = append(member.doubts, unconfirmedText+": the copy may lack the newest writes")
 		}
@@ -110,8 +113,8 @@ func (m memberChoice) ask(ctx context.Context, endpoint string) (*sourceMember, 
 
 // confirm returns nil if the member has every write that its cluster has acknowledged. A linearizable read proves
 // that, also if the user may not read the key: etcd checks the permission afterwards (EtcdServer.Range).
-func (m memberChoice) confirm(ctx context.Context, client *clientv3.Client) error {
-	if m.acceptsStale {
+func (m Choice) confirm(ctx context.Context, client *clientv3.Client) error {
+	if m.AcceptsStale {
 		ctx = clientv3.WithRequireLeader(ctx) // then a member without a leader does not use up a long --timeout
 	}
 	_, err := client.Get(ctx, "limpet", clientv3.WithCountOnly())
@@ -122,15 +125,15 @@ func (m memberChoice) confirm(ctx context.Context, client *clientv3.Client) erro
 }
 
 // describe sets the fields that the member knows without a leader.
-func (member *sourceMember) describe(ctx context.Context) (err error) {
-	if member.status, member.publicKey, err = askStatusAndKey(ctx, member.client); err != nil {
+func (member *Member) describe(ctx context.Context) (err error) {
+	if member.Status, member.PublicKey, err = askStatusAndKey(ctx, member.Client); err != nil {
 		return err
 	}
-	id := member.status.GetHeader().GetMemberId()
-	member.name = fmt.Sprintf("%x", id)
+	id := member.Status.GetHeader().GetMemberId()
+	member.Name = fmt.Sprintf("%x", id)
 
 	// All members list all alarms, such as "memberID:123 alarm:CORRUPT". The one that an alarm names has a doubt more.
-	for _, alarm := range member.status.Errors {
+	for _, alarm := range member.Status.Errors {
 		if strings.Contains(alarm, "CORRUPT") {
 			member.doubts = append(member.doubts, "its cluster has the alarm CORRUPT: members have different data")
 			if strings.Contains(alarm, fmt.Sprintf(":%d ", id)) {
@@ -139,14 +142,24 @@ func (member *sourceMember) describe(ctx context.Context) (err error) {
 		}
 	}
 
-	list, err := member.client.MemberList(ctx, clientv3.WithSerializable())
+	list, err := member.Client.MemberList(ctx, clientv3.WithSerializable())
 	if err != nil {
 		return nil // with the ID as name
 	}
 	for _, listed := range list.Members {
 		if listed.ID == id && listed.Name != "" {
-			member.name = listed.Name
+			member.Name = listed.Name
 		}
 	}
 	return nil
+}
+
+// askStatusAndKey returns the status of a member, and its public key. The member is asked since it may have the key
+// from its cluster, and not from a configuration file.
+func askStatusAndKey(ctx context.Context, client *clientv3.Client) (_ *pb.StatusResponse, publicKey string, _ error) {
+	var header metadata.MD
+	maintenance := clientv3.RetryMaintenanceClient(client, client.ActiveConnection())
+	ctx = snapshotcall.AskForKey(ctx)
+	st, err := maintenance.Status(ctx, &pb.StatusRequest{}, grpc.WaitForReady(true), grpc.Header(&header))
+	return st, snapshotcall.Key(header), clientv3.ContextError(ctx, err)
 }

@@ -1,0 +1,2 @@
+// Package sourcemember answers from which member of a running cluster a command copies.
+package sourcemember
