@@ -10,6 +10,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/server"
 )
 
@@ -64,12 +65,12 @@ func restoringOf(c *cli.Context, database string) server.Restoring {
 	bump := bumpOf(c)
 	earlier := &server.Earlier{Auto: bump.auto, Members: installedMembers(c)}
 	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
-		found, err := snapshotIn(c, place, s.Name)
+		found, err := snapshotplace.FindIn(c, place, s.Name)
 		if err != nil {
 			return 0, err
 		}
-		rev, err := revisionOf(c, found.file)
-		return rev, errors.Join(err, found.removeCopy())
+		rev, err := snapshotplace.RevisionOf(c, found.File)
+		return rev, errors.Join(err, found.RemoveCopy())
 	}
 	return server.Restoring{
 		Database: database, Bump: bump.by, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,

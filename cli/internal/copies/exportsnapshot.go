@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/program"
@@ -110,14 +111,14 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 }
 
 func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
-	snapshot := &foundSnapshot{file: from, title: from}
+	snapshot := &snapshotplace.Found{File: from, Title: from}
 	if backup.IsURL(from) {
-		if snapshot, err = findSnapshot(c, from); err != nil {
+		if snapshot, err = snapshotplace.Find(c, from); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, snapshot.removeCopy()) }()
+		defer func() { err = errors.Join(err, snapshot.RemoveCopy()) }()
 	}
-	contents, db, err := openSnapshotFile(c, snapshot.file, backup.Opening{Title: from, Spool: spool, Etcd: true})
+	contents, db, err := snapshotplace.OpenFile(c, snapshot.File, backup.Opening{Title: from, Spool: spool, Etcd: true})
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,6 @@ var (
 	newApp               = clitest.NewApp
 	newCard              = copiestest.NewCard
 	newDataDir           = copiestest.NewDataDir
-	readServerFlags      = clitest.ReadServerFlags
 	runMember            = clitest.RunMember
 	savedSnapshotFile    = copiestest.SavedSnapshotFile
 	shipTo               = copiestest.ShipTo

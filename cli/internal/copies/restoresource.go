@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/lazy"
 	"limpet/migrate"
@@ -36,8 +37,8 @@ func isKine(file string) bool {
 	return bytes.HasPrefix(head, []byte("SQLite format 3")) && bytes.HasSuffix(head, make([]byte, 4))
 }
 
-// withKine is withSnapshot for the SQLite file of k3s.
-func withKine(c *cli.Context, file string, do snapshotFunc) (err error) {
+// withKine is snapshotplace.WithDatabase for the SQLite file of k3s.
+func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
 	folder, err := workdir.Open(c.String("data-dir"), c.String("temp-dir"), file)
 	if err != nil {
 		return err

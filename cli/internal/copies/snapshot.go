@@ -13,6 +13,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
@@ -37,25 +38,17 @@ func SnapshotCommand(version string) *cli.Command {
 // onDemandName begins the names of snapshots that are taken by a command, not by schedule.
 const onDemandName = "on-demand"
 
-func dirFlag() cli.Flag {
-	return &cli.StringFlag{Name: "place", Aliases: []string{"dir"},
-		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: in --data-dir, or the member's)",
-		EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
-}
-
 func nameFlag(usage string) cli.Flag {
 	return &cli.StringFlag{Name: "snapshot-name", Usage: usage, Value: onDemandName}
 }
 
-const saveName = "save"
-
 func saveCommand() *cli.Command {
-	flags := append(connect.ClientFlags(10*time.Second), dirFlag(), nameFlag("prefix of the snapshot's name in a "+
+	flags := append(connect.ClientFlags(10*time.Second), snapshotplace.Flag(), nameFlag("prefix of the snapshot's name in a "+
 		"directory or bucket"),
 		&cli.BoolFlag{Name: "compress", Usage: "compress the snapshot with zstd, if that saves space"},
 		cmdline.TempFlag(), publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
-		Name: saveName, Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
+		Name: "save", Usage: "take a snapshot of a running member", ArgsUsage: "[FILE]",
 		Description: "Uses the first endpoint that is up to date, or else warns. The snapshot is written to FILE,\n" +
 			"or under a generated name to a directory or bucket, once all of it is verified. If the command\n" +
 			"fails, it leaves no new file, and changes no existing file.\n\n" +
@@ -95,7 +88,7 @@ func saveCommand() *cli.Command {
 					return saveSnapshot(c, mc, nil, args[0])
 				})
 			}
-			to, err := snapshotPlace(c)
+			to, err := snapshotplace.Default(c)
 			if err == nil && to == nil {
 				err = errors.New("limpet snapshot save needs a FILE, or --place, --data-dir or --s3-bucket")
 			}
@@ -197,8 +190,8 @@ func snapshotStatusCommand() *cli.Command {
 			"gzip or zip, and the limpet.db of a stopped member. NAME is a snapshot in the directory or\n" +
 			"bucket that the flags name. The command fails if the snapshot is corrupt. Without the\n" +
 			"recovery key, it checks only the hash of an encrypted snapshot. FILE can be any location\n" +
-			"that limpet snapshot list prints, including one in a bucket.\n\n" + latestRule,
-		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), dirFlag(), cmdline.TempFlag(), recoverykey.Flag()},
+			"that limpet snapshot list prints, including one in a bucket.\n\n" + snapshotplace.LatestRule,
+		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), snapshotplace.Flag(), cmdline.TempFlag(), recoverykey.Flag()},
 			serverflags.S3Flags(), []cli.Flag{printer.OutputFlag()}),
 		Action: program.WithArguments(1, 1, showSnapshot),
 	}

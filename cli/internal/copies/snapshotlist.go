@@ -12,18 +12,19 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 )
 
 // placeFlags returns the flags that name a place of snapshots, and more.
 func placeFlags(more ...cli.Flag) []cli.Flag {
-	return append(append([]cli.Flag{dataDirFolderFlag(), dirFlag()}, serverflags.S3Flags()...), more...)
+	return append(append([]cli.Flag{dataDirFolderFlag(), snapshotplace.Flag()}, serverflags.S3Flags()...), more...)
 }
 
 // requiredPlace returns the place of snapshots, or an error if no flag names one.
 func requiredPlace(c *cli.Context) (backup.Place, error) {
-	p, err := snapshotPlace(c)
+	p, err := snapshotplace.Default(c)
 	if err == nil && p == nil {
 		err = fmt.Errorf("%s needs a location: give --data-dir, --place or --s3-bucket", c.Command.HelpName)
 	}
@@ -76,7 +77,7 @@ func snapshotDeleteCommand() *cli.Command {
 				return errors.New("limpet snapshot delete needs names of snapshots; see limpet snapshot list")
 			}
 			for _, location := range names {
-				p, name, err := locateSnapshot(c, location)
+				p, name, err := snapshotplace.Locate(c, location)
 				if err == nil && p == nil {
 					p, err = requiredPlace(c)
 				}

@@ -14,6 +14,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
@@ -25,8 +26,6 @@ import (
 	"limpet/server"
 )
 
-const restoreName = "restore"
-
 // serverFlag returns a text flag that limpet server has, too. It reads the same variables.
 func serverFlag(name, usage string) cli.Flag {
 	return &cli.StringFlag{Name: name, Usage: usage, EnvVars: serverflags.EnvVars(name)}
@@ -36,7 +35,7 @@ func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
 		serverFlag("data-dir", "the new data directory; must be empty or not exist; required"),
-		dirFlag(), cmdline.TempFlag(), recoverykey.Flag(),
+		snapshotplace.Flag(), cmdline.TempFlag(), recoverykey.Flag(),
 		serverFlag("name", "name of the member (default: as for limpet server, usually the hostname)"),
 		serverFlag("wal-dir", "directory for the raft log, as for limpet server"),
 		serverFlag("initial-cluster", "all members that are restored from this snapshot, as name=url "+
@@ -58,7 +57,7 @@ func restoreFlags() []cli.Flag {
 
 func restoreCommand(version string) *cli.Command {
 	return &cli.Command{
-		Name: restoreName, Usage: "in place of etcdutl: create a new cluster's data directory from a snapshot",
+		Name: "restore", Usage: "in place of etcdutl: create a new cluster's data directory from a snapshot",
 		ArgsUsage: "FILE|NAME|latest",
 		Description: "Use this in place of etcdutl snapshot restore: it only fills a data directory. On an\n" +
 			"installed node, use limpet restore, which reads snapshots, too, and restarts the services.\n\n" +
@@ -70,7 +69,7 @@ func restoreCommand(version string) *cli.Command {
 			"--initial-cluster, as with etcd. Once the cluster runs, do not restore a member again: the\n" +
 			"others would refuse it. Instead, start that member with an empty data directory, so that it\n" +
 			"joins the cluster.\n\n" +
-			"The command also imports etcd snapshots, including k3s's zip files.\n\n" + latestRule + "\n" +
+			"The command also imports etcd snapshots, including k3s's zip files.\n\n" + snapshotplace.LatestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
 		Flags: restoreFlags(),
@@ -85,7 +84,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 	if cfg.DataDir == "" {
 		return noDataDirError(c)
 	}
-	with := withSnapshot
+	with := snapshotplace.WithDatabase
 	if isKine(name) {
 		with = withKine
 	}
@@ -116,7 +115,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 // searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
 // snapshot, location is where it was found, and rev is its revision.
 func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location string, rev int64) {
-	place, err := snapshotPlace(c)
+	place, err := snapshotplace.Default(c)
 	if err == nil && place != nil { // a FILE needs no place
 		earlier.Snapshots = append(earlier.Snapshots, place)
 	}

@@ -10,15 +10,16 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/internal/shell"
 )
 
 // showSnapshot checks a snapshot, and prints what it has.
 func showSnapshot(c *cli.Context, args []string) error {
-	err := withAnySnapshot(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
+	err := snapshotplace.WithAny(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
 		if contents.Etcd {
-			err = readEtcdContents(c, title, contents, d)
+			err = snapshotplace.ReadEtcdContents(c, title, contents, d)
 		} else {
 			contents.Keys, err = d.CountKeys()
 		}

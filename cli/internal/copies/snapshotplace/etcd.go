@@ -1,4 +1,4 @@
-package copies
+package snapshotplace
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"limpet/migrate"
 )
 
-// readEtcdContents reads all rows of a snapshot of etcd, and sets the fields of contents that describe its data.
-func readEtcdContents(c *cli.Context, title string, contents *backup.Contents, d *backup.Database) error {
+// ReadEtcdContents reads all rows of a snapshot of etcd, and sets the fields of contents that describe its data.
+func ReadEtcdContents(c *cli.Context, title string, contents *backup.Contents, d *backup.Database) error {
 	_, err := readEtcd(c.Context, title, contents, d, migrate.Inspect)
 	return err
 }
@@ -25,7 +25,7 @@ func readEtcdContents(c *cli.Context, title string, contents *backup.Contents, d
 // withImported makes a temporary database of limpet from a snapshot of etcd, and passes it to do. The same snapshot
 // always gives the same file, so members that are restored from it separately are one cluster.
 func withImported(
-	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do snapshotFunc,
+	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do Func,
 ) (err error) {
 	folder, err := workdir.Open(c.String("data-dir"), cmdline.TempDir(c), d.Path)
 	if err != nil {
@@ -87,8 +87,8 @@ func (e *etcdSnapshotError) Unwrap() []error {
 	return []error{e.err}
 }
 
-// openEtcdFile opens the file for limpet import etcd. If it is compressed, it is unpacked beside folder.
-func openEtcdFile(c *cli.Context, file string, folder *workdir.Folder) (migrate.Source, error) {
+// OpenEtcdFile opens the file for limpet import etcd. If it is compressed, it is unpacked beside folder.
+func OpenEtcdFile(c *cli.Context, file string, folder *workdir.Folder) (migrate.Source, error) {
 	if packed, err := backup.IsCompressed(file); err != nil || !packed {
 		return migrate.OpenEtcd(file) // it reports what is wrong with the file
 	}

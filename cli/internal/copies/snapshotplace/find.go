@@ -1,4 +1,4 @@
-package copies
+package snapshotplace
 
 import (
 	"cmp"
@@ -25,18 +25,18 @@ import (
 	"limpet/sqlstore"
 )
 
-// latestName is the argument that stands for the newest snapshot.
-const latestName = "latest"
+// Latest is the argument that stands for the newest snapshot.
+const Latest = "latest"
 
-// latestRule explains in the help which snapshot that is.
-const latestRule = "latest is the newest snapshot. Of several members or names, it is the one with the highest\n" +
+// LatestRule explains in the help which snapshot that is.
+const LatestRule = "latest is the newest snapshot. Of several members or names, it is the one with the highest\n" +
 	"revision, or in a bucket the one uploaded last. If that could mix up unrelated clusters, a\n" +
 	"restore lists them, and you must name a snapshot.\n"
 
-// withSnapshot finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
+// WithDatabase finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
-func withSnapshot(c *cli.Context, name string, do snapshotFunc) error {
-	return withAnySnapshot(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
+func WithDatabase(c *cli.Context, name string, do Func) error {
+	return WithAny(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
 		if contents.Etcd {
 			return withImported(c, title, contents, d, do)
 		}
@@ -44,25 +44,25 @@ func withSnapshot(c *cli.Context, name string, do snapshotFunc) error {
 	})
 }
 
-// snapshotFunc uses a snapshot that was checked. Messages call it title.
-type snapshotFunc func(title string, contents *backup.Contents, d *backup.Database) error
+// Func uses a snapshot that was checked. Messages call it title.
+type Func func(title string, contents *backup.Contents, d *backup.Database) error
 
-// withAnySnapshot does the same as withSnapshot, but passes a snapshot of etcd as it is.
-func withAnySnapshot(c *cli.Context, name string, do snapshotFunc) error {
-	s, err := findSnapshot(c, name)
+// WithAny does the same as WithDatabase, but passes a snapshot of etcd as it is.
+func WithAny(c *cli.Context, name string, do Func) error {
+	s, err := Find(c, name)
 	if err != nil {
 		return err
 	}
-	opening := backup.Opening{Title: s.title, Spool: cmdline.TempDir(c), Etcd: true}
-	contents, d, err := openSnapshotFile(c, s.file, opening)
+	opening := backup.Opening{Title: s.Title, Spool: cmdline.TempDir(c), Etcd: true}
+	contents, d, err := OpenFile(c, s.File, opening)
 	if err != nil {
-		return errors.Join(err, s.removeCopy())
+		return errors.Join(err, s.RemoveCopy())
 	}
-	return errors.Join(do(s.title, contents, d), d.Close(), s.removeCopy())
+	return errors.Join(do(s.Title, contents, d), d.Close(), s.RemoveCopy())
 }
 
-// openSnapshotFile opens a snapshot with the recovery keys of the command, and shows the progress.
-func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
+// OpenFile opens a snapshot with the recovery keys of the command, and shows the progress.
+func OpenFile(c *cli.Context, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
 	keys, err := recoverykey.Read(c)
 	if err != nil {
 		return nil, nil, err
@@ -73,56 +73,57 @@ func openSnapshotFile(c *cli.Context, file string, o backup.Opening) (*backup.Co
 	return o.Open(c.Context, file)
 }
 
-// foundSnapshot is a snapshot that a command reads.
-type foundSnapshot struct {
-	file    string
-	title   string          // for messages
+// Found is a snapshot that a command reads.
+type Found struct {
+	File    string
+	Title   string          // for messages
 	fetched *backup.Fetched // the copy from a bucket; nil: file is the snapshot itself
 }
 
-func (f *foundSnapshot) removeCopy() error {
+// RemoveCopy removes the file if it was downloaded.
+func (f *Found) RemoveCopy() error {
 	if f.fetched == nil {
 		return nil
 	}
 	return f.fetched.Drop()
 }
 
-// findSnapshot returns the file with this name, or the snapshot with this name in the place that the flags
+// Find returns the file with this name, or the snapshot with this name in the place that the flags
 // name.
-func findSnapshot(c *cli.Context, name string) (*foundSnapshot, error) {
+func Find(c *cli.Context, name string) (*Found, error) {
 	info, statErr := os.Stat(name)
 	if statErr == nil && info.Mode().IsRegular() && !backup.IsBucket(name) {
-		return &foundSnapshot{file: name, title: name}, nil
+		return &Found{File: name, Title: name}, nil
 	}
 	given := name
-	from, name, err := locateSnapshot(c, name)
+	from, name, err := Locate(c, name)
 	if err != nil {
 		return nil, err
 	}
 	_, inFolder := from.(backup.Dir)
-	isPath := inFolder && name != given && name != latestName
+	isPath := inFolder && name != given && name != Latest
 	if isPath && errors.Is(statErr, os.ErrPermission) {
-		return &foundSnapshot{file: given, title: given}, nil // root may be able to open it as its owner
+		return &Found{File: given, Title: given}, nil // root may be able to open it as its owner
 	}
 	if from == nil || isPath {
 		return nil, fmt.Errorf("there is no file %s; for a snapshot in a directory or bucket, add --place, "+
 			"--data-dir or --s3-bucket", given)
 	}
-	if name == latestName {
+	if name == Latest {
 		if name, err = newestSnapshot(c, from); err != nil {
 			return nil, err
 		}
 	}
-	return snapshotIn(c, from, name)
+	return FindIn(c, from, name)
 }
 
-// snapshotIn returns the snapshot with this name in a place.
-func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot, error) {
+// FindIn returns the snapshot with this name in a place.
+func FindIn(c *cli.Context, from backup.Place, name string) (*Found, error) {
 	if d, ok := from.(backup.Dir); ok {
 		if _, err := os.Stat(d.File(name)); err != nil && !errors.Is(err, os.ErrPermission) {
 			return nil, fmt.Errorf("%w as %s in %s; see limpet snapshot list", backup.ErrNoSnapshot, name, from)
 		}
-		return &foundSnapshot{file: d.File(name), title: d.File(name)}, nil
+		return &Found{File: d.File(name), Title: d.File(name)}, nil
 	}
 	progress := printer.NewProgressLine("downloading")
 	f, err := backup.FetchTo(c.Context, from, name, cmdline.TempDir(c), progress.Update)
@@ -130,7 +131,7 @@ func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot,
 	if err != nil {
 		return nil, err
 	}
-	return &foundSnapshot{f.Path(), from.(*backup.Bucket).Location(name), f}, nil
+	return &Found{f.Path(), from.(*backup.Bucket).Location(name), f}, nil
 }
 
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one
@@ -138,7 +139,7 @@ func snapshotIn(c *cli.Context, from backup.Place, name string) (*foundSnapshot,
 func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
 	isEmpty := map[string]bool{} // by file
 	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) {
-		revision, err := revisionOf(c, file)
+		revision, err := RevisionOf(c, file)
 		isEmpty[file] = revision == sqlstore.Initial
 		return revision, err
 	})
@@ -194,15 +195,15 @@ func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[
 		from, len(newest), strings.Join(slices.Sorted(maps.Values(newest)), "\n  "))
 }
 
-// revisionOf checks a snapshot of limpet or etcd, and returns its revision. It uses no recovery key: the error for
+// RevisionOf checks a snapshot of limpet or etcd, and returns its revision. It uses no recovery key: the error for
 // an encrypted snapshot has the revision.
-func revisionOf(c *cli.Context, file string) (int64, error) {
+func RevisionOf(c *cli.Context, file string) (int64, error) {
 	contents, d, err := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Etcd: true}.Open(c.Context, file)
 	if err != nil {
 		return 0, err
 	}
 	if contents.Etcd {
-		err = readEtcdContents(c, file, contents, d)
+		err = ReadEtcdContents(c, file, contents, d)
 	}
 	return contents.Revision, errors.Join(err, d.Close())
 }

@@ -1,4 +1,4 @@
-package copies
+package snapshotplace
 
 import (
 	"cmp"
@@ -68,9 +68,9 @@ func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
 	return backup.OpenBucket(keys)
 }
 
-// snapshotPlace returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
+// Default returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
 // if none names one. The command line wins over the environment, which may have been made for the service.
-func snapshotPlace(c *cli.Context) (backup.Place, error) {
+func Default(c *cli.Context) (backup.Place, error) {
 	// For save and restore, --data-dir does not only name the folder of snapshots.
 	isByDataDir := cmdline.IsOnCommandLine(c, "data-dir") && c.Command.Name != saveName && c.Command.Name != restoreName
 	isTyped := isByDataDir || cmdline.IsOnCommandLine(c, "place") || cmdline.IsOnCommandLine(c, "s3-bucket")
@@ -103,53 +103,33 @@ func snapshotPlace(c *cli.Context) (backup.Place, error) {
 	return backup.Dir{Path: cmp.Or(m.Config.Snapshots.Dir, filepath.Join(m.Config.DataDir, server.SnapshotsName))}, nil
 }
 
-// locateSnapshot returns the place and the name of a snapshot that an argument gives by its location or by its
-// name. The place is nil if neither the argument nor snapshotPlace names one.
-func locateSnapshot(c *cli.Context, argument string) (_ backup.Place, name string, err error) {
+// Locate returns the place and the name of a snapshot that an argument gives by its location or by its
+// name. The place is nil if neither the argument nor Default names one.
+func Locate(c *cli.Context, argument string) (_ backup.Place, name string, err error) {
 	place, name := backup.SplitLocation(argument)
 	var p backup.Place
 	switch {
 	case backup.IsURL(argument) && !backup.IsBucket(argument):
 		err = backup.CheckPlace(argument, backup.S3{})
 	case place != "" && name == "":
-		err = errors.New("this is a directory or a bucket: add /NAME or /" + latestName + " to its path")
+		err = errors.New("this is a directory or a bucket: add /NAME or /" + Latest + " to its path")
 	case place != "":
 		p, err = openSnapshotPlace(c, place)
 	default:
-		p, err = snapshotPlace(c)
+		p, err = Default(c)
 	}
 	return p, name, err
 }
 
-// checkLocalPath returns an error if a path looks like a remote address, unless a file or folder has that name.
-func checkLocalPath(what, path string) error {
-	refusal := backup.CheckPath(path)
-	if refusal == nil {
-		return nil
-	}
-	if _, err := os.Lstat(path); err != nil {
-		return fmt.Errorf("%s: %w", what, refusal)
-	}
-	return nil
+// Flag returns --place.
+func Flag() cli.Flag {
+	return &cli.StringFlag{Name: "place", Aliases: []string{"dir"},
+		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: in --data-dir, or the member's)",
+		EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
 }
 
-// CheckFolderFlags makes a command and its subcommands refuse a remote address in the flags with which they would
-// create a local folder of that name, and name --temp-dir if they cannot write temporary files. limpet server takes
-// every name that etcd takes.
-func CheckFolderFlags(command *cli.Command) {
-	for _, below := range command.Subcommands {
-		CheckFolderFlags(below)
-	}
-	do := command.Action
-	if do == nil || command.SkipFlagParsing || command.Name == "server" {
-		return
-	}
-	command.Action = func(c *cli.Context) error {
-		for _, flag := range []string{"data-dir", "wal-dir", "temp-dir"} {
-			if err := checkLocalPath("--"+flag, c.String(flag)); err != nil {
-				return err
-			}
-		}
-		return cmdline.ExplainTempError(c, do(c))
-	}
-}
+// The names of the commands that Default treats differently.
+const (
+	saveName    = "save"
+	restoreName = "restore"
+)

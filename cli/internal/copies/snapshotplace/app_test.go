@@ -1,0 +1,3 @@
+package snapshotplace_test
+
+import _ "limpet/cli" // for clitest.NewApp
