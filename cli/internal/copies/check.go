@@ -13,6 +13,7 @@ import (
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -125,7 +126,7 @@ func printChecked(w io.Writer, c server.Checked) error {
 		what = "the files of the witness"
 	}
 	_, _ = fmt.Fprintf(w, "checked %s in %s\n", what, c.DataDir)
-	printRevisionNotes(w, c.Notes, nil)
+	newmember.PrintNotes(w, c.Notes, nil)
 	if len(c.Findings) == 0 {
 		_, err := fmt.Fprintln(w, "no damage found")
 		return err

@@ -14,6 +14,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
@@ -36,12 +37,12 @@ func RecoverCommand(version string) *cli.Command {
 			"Members with the token join the new cluster automatically, and keep their old data in a\n" +
 			"separate directory. Add other members with limpet member add, and start them without data.",
 		Flags: []cli.Flag{
-			serverFlag("data-dir", "data directory of a stopped member (default: the installed member's)"),
-			serverFlag("token", "the cluster's secret"),
-			serverFlag("token-file", "file that holds the token"),
-			serverFlag("peer-cert-file", "certificate of this member, if members have their own certificates"),
-			serverFlag("peer-key-file", "key of --peer-cert-file"),
-			serverFlag("peer-trusted-ca-file", "PEM file with the CA certificates that verify the members"),
+			newmember.ServerFlag("data-dir", "data directory of a stopped member (default: the installed member's)"),
+			newmember.ServerFlag("token", "the cluster's secret"),
+			newmember.ServerFlag("token-file", "file that holds the token"),
+			newmember.ServerFlag("peer-cert-file", "certificate of this member, if members have their own certificates"),
+			newmember.ServerFlag("peer-key-file", "key of --peer-cert-file"),
+			newmember.ServerFlag("peer-trusted-ca-file", "PEM file with the CA certificates that verify the members"),
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only compare the surviving members; limpet stops meanwhile"},
 			&cli.BoolFlag{Name: "here", Usage: "recover this member even if another one has newer data"},
@@ -160,12 +161,12 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 		return nil, errors.New("nothing was changed")
 	}
 
-	r.Earlier.Members = installedMembers(c)
+	r.Earlier.Members = newmember.InstalledMembers(c)
 	id, rev, err := r.Run()
 	if err != nil {
 		return nil, err
 	}
-	printRevisionNotes(program.TextWriter(c), r.Notes, r.Warnings)
+	newmember.PrintNotes(program.TextWriter(c), r.Notes, r.Warnings)
 	done.text = fmt.Sprintf("this member is now the only one of cluster %s, at revision %d", id, rev)
 	done.lacksChanges = r.LacksChanges
 	return done, nil
@@ -197,7 +198,7 @@ func recoverQuestion(hasToken bool, effects string) string {
 }
 
 func (r *recovered) printForStopped(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "%s; start it as before\n%s", r.text, restartClientsText)
+	_, err := fmt.Fprintf(w, "%s; start it as before\n%s", r.text, newmember.RestartClientsText)
 	return err
 }
 

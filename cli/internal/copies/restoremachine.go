@@ -9,6 +9,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -34,7 +35,7 @@ func (r machineRestore) run() error {
 	if err := r.mergeSettings(); err != nil {
 		return err
 	}
-	if installerRestores() && hasWholeMember(r.cfg.DataDir) {
+	if newmember.InstallerRestores() && hasWholeMember(r.cfg.DataDir) {
 		return r.runAroundData()
 	}
 	if err := r.checkDataDir(); err != nil {
@@ -55,7 +56,7 @@ func (r machineRestore) run() error {
 		return err
 	}
 
-	isService := installerRestores() && r.config.file == connect.InstalledConfigFile
+	isService := newmember.InstallerRestores() && r.config.file == connect.InstalledConfigFile
 	r.files.isNewK3sCard = isService && r.restoresK3s()
 	if err := r.restoreFiles(d.filesRev); err != nil {
 		return err
@@ -170,7 +171,7 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
 	err := checkSite(c, cfg, restoring)
-	isForService := installerStarts() || r.config.file == connect.InstalledConfigFile
+	isForService := newmember.InstallerStarts() || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
 			"or see limpet help restore/rehearse-a-restore")

@@ -8,6 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/lazy"
@@ -54,7 +55,7 @@ func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
 	if err := errors.Join(err, src.Close()); err != nil {
 		return err
 	}
-	printRevisionNotes(c.App.ErrWriter, s.Notes, nil)
+	newmember.PrintNotes(c.App.ErrWriter, s.Notes, nil)
 	// The import has compared the hashes of both sides.
 	return do(file, &backup.Contents{Hashed: true, Revision: s.Revision}, &backup.Database{Path: folder.Database()})
 }

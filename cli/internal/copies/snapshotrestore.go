@@ -1,7 +1,6 @@
 package copies
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -14,9 +13,9 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -26,26 +25,21 @@ import (
 	"limpet/server"
 )
 
-// serverFlag returns a text flag that limpet server has, too. It reads the same variables.
-func serverFlag(name, usage string) cli.Flag {
-	return &cli.StringFlag{Name: name, Usage: usage, EnvVars: serverflags.EnvVars(name)}
-}
-
 func restoreFlags() []cli.Flag {
 	def := server.DefaultConfig()
 	flags := []cli.Flag{
-		serverFlag("data-dir", "the new data directory; must be empty or not exist; required"),
+		newmember.ServerFlag("data-dir", "the new data directory; must be empty or not exist; required"),
 		snapshotplace.Flag(), cmdline.TempFlag(), recoverykey.Flag(),
-		serverFlag("name", "name of the member (default: as for limpet server, usually the hostname)"),
-		serverFlag("wal-dir", "directory for the raft log, as for limpet server"),
-		serverFlag("initial-cluster", "all members that are restored from this snapshot, as name=url "+
+		newmember.ServerFlag("name", "name of the member (default: as for limpet server, usually the hostname)"),
+		newmember.ServerFlag("wal-dir", "directory for the raft log, as for limpet server"),
+		newmember.ServerFlag("initial-cluster", "all members that are restored from this snapshot, as name=url "+
 			"(default: only this one)"),
 		&cli.StringFlag{Name: "initial-cluster-token", Usage: "name of the cluster, the same for all members", Value: def.InitialClusterToken, EnvVars: serverflags.EnvVars("initial-cluster-token")},
-		serverFlag("initial-advertise-peer-urls", "this member's peer URLs (default: those in --initial-cluster)"),
-		serverFlag("token", "the cluster's secret; LIMPET_TOKEN and --token-file are safer "+
+		newmember.ServerFlag("initial-advertise-peer-urls", "this member's peer URLs (default: those in --initial-cluster)"),
+		newmember.ServerFlag("token", "the cluster's secret; LIMPET_TOKEN and --token-file are safer "+
 			"(default: set at the first start, as for a new cluster)"),
-		serverFlag("token-file", "file that holds the token"),
-		bumpFlag(bumpValue{auto: true}),
+		newmember.ServerFlag("token-file", "file that holds the token"),
+		newmember.BumpFlag(newmember.Bump{Auto: true}),
 		&cli.BoolFlag{Name: "mark-compacted",
 			Usage: "compact the history, so that watching clients must list all keys again; " +
 				"set to false to keep the history", Value: true},
@@ -74,7 +68,7 @@ func restoreCommand(version string) *cli.Command {
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
 		Flags: restoreFlags(),
 		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
-			return restoreFile(c, restoreConfig(c, version), args[0], nil)
+			return restoreFile(c, newmember.Config(c, version), args[0], nil)
 		}),
 	}
 }
@@ -97,7 +91,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		if text := k3s.Installed().RestoreWarning(readK3sData(d.Path, warn), k3s.Keys{}); text != "" {
 			warn(text)
 		}
-		restoring := restoringOf(c, d.Path)
+		restoring := newmember.RestoringOf(c, d.Path)
 		searchSnapshotPlaces(c, restoring.Earlier, name, title, contents.Revision)
 		restoring.Tail, restoring.From = d.Tail, contents.Cluster
 		restoring.IsChecked = true
@@ -131,35 +125,11 @@ func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location
 	}
 }
 
-func restoreConfig(c *cli.Context, version string) server.Config {
-	cfg := server.DefaultConfig()
-	cfg.Version, cfg.DataDir, cfg.WALDir = version, c.String("data-dir"), c.String("wal-dir")
-	cfg.Name = cmp.Or(c.String("name"), cfg.Name)
-	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
-	cfg.InitialCluster, cfg.InitialClusterToken = c.String("initial-cluster"), c.String("initial-cluster-token")
-	cfg.AdvertisePeerURLs = cmdline.SplitList(c.String("initial-advertise-peer-urls"))
-	return cfg
-}
-
-// makeMember makes the data directory of a new cluster from a database. It shows the progress, and logs from logLevel
-// on.
-func makeMember(c *cli.Context, cfg server.Config, r server.Restoring, logLevel string) (server.Restored, error) {
-	log, err := logging.Open(logLevel, "text", "stderr")
-	if err != nil {
-		return server.Restored{}, err
-	}
-	defer log.Close()
-	progress := printer.NewProgressLine("copying")
-	defer progress.Clear()
-	r.Progress = progress.Update
-	return server.Restore(c.Context, cfg, r, log.Logger)
-}
-
 // printRestored prints the result, and what to do next.
 func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStarted bool) error {
 	w := c.App.Writer
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
-	printRevisionNotes(w, r.Notes, r.Warnings)
+	newmember.PrintNotes(w, r.Notes, r.Warnings)
 	if isCopy(c, cfg.DataDir) {
 		_, err := io.WriteString(w, "This is a copy. The member on this node and its cluster are unchanged.\n")
 		return err
@@ -175,7 +145,7 @@ func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStart
 	if isStarted {
 		return nil
 	}
-	_, _ = io.WriteString(w, restartClientsText)
+	_, _ = io.WriteString(w, newmember.RestartClientsText)
 	if len(r.Members) > 1 {
 		others := slices.DeleteFunc(slices.Clone(r.Members), func(name string) bool { return name == cfg.Name })
 		_, err := fmt.Fprintf(w, "Restore the same snapshot with the same --initial-cluster and "+
@@ -184,7 +154,7 @@ func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStart
 			strings.Join(others, " and "), r.ClusterID)
 		return err
 	}
-	if installerStarts() {
+	if newmember.InstallerStarts() {
 		return nil
 	}
 	text := "Start it as before. Members that join it need an empty data directory and its token:\n" +

@@ -1,4 +1,4 @@
-package copies
+package newmember
 
 import (
 	"errors"
@@ -14,42 +14,43 @@ import (
 	"limpet/server"
 )
 
-// restartClientsText is printed after revisions were raised.
-const restartClientsText = "If k3s uses this cluster, restart it on each server once limpet runs: " +
+// RestartClientsText is printed after revisions were raised.
+const RestartClientsText = "If k3s uses this cluster, restart it on each server once limpet runs: " +
 	"systemctl restart k3s\n"
 
-// bumpValue is the value of --bump-revision: a number, or auto.
-type bumpValue struct {
-	auto bool
-	by   int64
+// Bump is the value of --bump-revision: a number, or auto.
+type Bump struct {
+	Auto bool
+	By   int64
 }
 
 // Set implements flag.Value.
-func (b *bumpValue) Set(text string) error {
+func (b *Bump) Set(text string) error {
 	if text == "auto" {
-		*b = bumpValue{auto: true}
+		*b = Bump{Auto: true}
 		return nil
 	}
 	by, err := strconv.ParseInt(text, 0, 64) // base 0, as in package flag
 	if err != nil {
 		return errors.New("want " + b.AllowedValues())
 	}
-	*b = bumpValue{by: by}
+	*b = Bump{By: by}
 	return nil
 }
 
 // AllowedValues returns, for error messages, which values the flag takes.
-func (*bumpValue) AllowedValues() string { return "auto or a whole number" }
+func (*Bump) AllowedValues() string { return "auto or a whole number" }
 
 // String implements flag.Value.
-func (b *bumpValue) String() string {
-	if b.auto {
+func (b *Bump) String() string {
+	if b.Auto {
 		return "auto"
 	}
-	return strconv.FormatInt(b.by, 10)
+	return strconv.FormatInt(b.By, 10)
 }
 
-func bumpFlag(byDefault bumpValue) cli.Flag {
+// BumpFlag returns --bump-revision.
+func BumpFlag(byDefault Bump) cli.Flag {
 	return &cli.GenericFlag{
 		Name: "bump-revision", Value: &byDefault,
 		Usage: "how much to raise the revision. auto starts above any revision that clients may have seen, " +
@@ -57,13 +58,14 @@ func bumpFlag(byDefault bumpValue) cli.Flag {
 	}
 }
 
-func bumpOf(c *cli.Context) bumpValue { return *c.Generic("bump-revision").(*bumpValue) }
+// BumpOf returns the value of BumpFlag.
+func BumpOf(c *cli.Context) Bump { return *c.Generic("bump-revision").(*Bump) }
 
-// restoringOf returns what the flags say about revisions. The places of the installed member are searched for earlier
+// RestoringOf returns what the flags say about revisions. The places of the installed member are searched for earlier
 // ones.
-func restoringOf(c *cli.Context, database string) server.Restoring {
-	bump := bumpOf(c)
-	earlier := &server.Earlier{Auto: bump.auto, Members: installedMembers(c)}
+func RestoringOf(c *cli.Context, database string) server.Restoring {
+	bump := BumpOf(c)
+	earlier := &server.Earlier{Auto: bump.Auto, Members: InstalledMembers(c)}
 	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
 		found, err := snapshotplace.FindIn(c, place, s.Name)
 		if err != nil {
@@ -73,13 +75,13 @@ func restoringOf(c *cli.Context, database string) server.Restoring {
 		return rev, errors.Join(err, found.RemoveCopy())
 	}
 	return server.Restoring{
-		Database: database, Bump: bump.by, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
+		Database: database, Bump: bump.By, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
 	}
 }
 
-// installedMembers returns the settings of the installed member, if there is one. If its file cannot be read, it only
+// InstalledMembers returns the settings of the installed member, if there is one. If its file cannot be read, it only
 // warns: the file may have been lost with the data.
-func installedMembers(c *cli.Context) []server.Config {
+func InstalledMembers(c *cli.Context) []server.Config {
 	m, err := connect.FindInstalledMember()
 	if err != nil {
 		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: cannot search the member's backups and snapshots for "+
@@ -91,8 +93,8 @@ func installedMembers(c *cli.Context) []server.Config {
 	return []server.Config{m.Config}
 }
 
-// printRevisionNotes prints what the operator should know about the new revisions.
-func printRevisionNotes(w io.Writer, notes, warnings []string) {
+// PrintNotes prints what the operator should know about the new revisions.
+func PrintNotes(w io.Writer, notes, warnings []string) {
 	for _, text := range warnings {
 		_, _ = fmt.Fprintf(w, "warning: %s\n", text)
 	}
