@@ -13,6 +13,7 @@ import (
 	"limpet/cli/history"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies"
+	"limpet/cli/internal/copies/repair"
 	"limpet/cli/internal/doctor"
 	"limpet/cli/internal/k3smove"
 	"limpet/cli/internal/program"
@@ -78,7 +79,7 @@ func newApp(version string, out io.Writer) *cli.App {
 		}},
 		{"Back up and recover", []*cli.Command{
 			copies.BackupCommand(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
-			copies.RecoverCommand(version), copies.CheckCommand(), compactCommand(),
+			repair.RecoverCommand(version), repair.CheckCommand(), compactCommand(),
 		}},
 		{"Connect clients and migrate data", []*cli.Command{
 			k3smove.Command(), setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),

@@ -2,6 +2,7 @@ package copies
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
@@ -9,8 +10,8 @@ import (
 	"limpet/cli/internal/program"
 )
 
-// withArgumentOrFlag returns the action of a command with at most one argument, which a flag may give instead.
-func withArgumentOrFlag(flag string, minArgs int, do func(c *cli.Context, args []string) error) cli.ActionFunc {
+// WithArgumentOrFlag returns the action of a command with at most one argument, which a flag may give instead.
+func WithArgumentOrFlag(flag string, minArgs int, do func(c *cli.Context, args []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		switch {
 		case !c.IsSet(flag):
@@ -20,4 +21,13 @@ func withArgumentOrFlag(flag string, minArgs int, do func(c *cli.Context, args [
 		}
 		return do(c, []string{c.String(flag)})
 	}
+}
+
+// AbsolutePaths returns the paths of a comma-separated list.
+func AbsolutePaths(list string) (paths []string, err error) {
+	paths = cmdline.SplitList(list)
+	for i := 0; i < len(paths) && err == nil; i++ {
+		paths[i], err = filepath.Abs(paths[i])
+	}
+	return paths, err
 }

@@ -31,7 +31,7 @@ func BackupCommand() *cli.Command {
 		&cli.Command{
 			Name: "list", Usage: "list the clusters and generations in a backup",
 			Description: "The command needs neither a member nor the recovery key.",
-			Flags:       backupPlaceFlags(), Action: listBackup,
+			Flags:       BackupPlaceFlags(), Action: listBackup,
 		},
 		&cli.Command{
 			Name: "verify", Usage: "read a whole backup, and check it",
@@ -40,7 +40,7 @@ func BackupCommand() *cli.Command {
 				"not given, it checks only the hashes of an encrypted backup. It exits with 1 if anything\n" +
 				"is corrupt or missing. On a member, it checks that member's cluster, and fails for a\n" +
 				"destination that the cluster has left. --cluster checks any cluster in any destination.",
-			Flags:  append(backupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag(), connect.DataDirFlag()),
+			Flags:  append(BackupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag(), connect.DataDirFlag()),
 			Action: verifyBackup,
 		},
 		&cli.Command{
@@ -192,7 +192,7 @@ func sendBackupFiles(c *cli.Context) error {
 		cfg.Backup = backupplace.WithFiles(c.Context, &cfg)
 	}
 	if c.IsSet("backup-include") {
-		if cfg.Backup.Include, err = absolutePaths(c.String("backup-include")); err != nil {
+		if cfg.Backup.Include, err = AbsolutePaths(c.String("backup-include")); err != nil {
 			return err
 		}
 	}

@@ -63,7 +63,7 @@ func backupEnableCommand() *cli.Command {
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member that runs without a service"},
 			cmdline.TempFlag(), program.VerboseFlag(), printer.OutputFlag(),
 		}, serverflags.S3KeyFlags()...),
-		Action: withArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
+		Action: WithArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
 			if args[0] == "" {
 				return errors.New("PLACE is empty: give a directory, or s3://bucket/prefix")
 			}
@@ -244,7 +244,7 @@ func (e *backupEnabler) begin() (err error) {
 }
 
 func (e *backupEnabler) includeFiles() error {
-	more, err := absolutePaths(e.c.String("backup-include"))
+	more, err := AbsolutePaths(e.c.String("backup-include"))
 	if err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 	"limpet/cli/serverflags"
 )
 
-// backupPlaceFlags returns the flags of commands that read a continuous backup.
-func backupPlaceFlags() []cli.Flag {
+// BackupPlaceFlags returns the flags of commands that read a continuous backup.
+func BackupPlaceFlags() []cli.Flag {
 	return slices.Concat([]cli.Flag{
 		&cli.StringFlag{Name: "place", Aliases: []string{"from", "backup"}, TakesFile: true,
 			EnvVars: []string{"LIMPET_BACKUP"},
@@ -35,3 +35,9 @@ func withLines(c *cli.Context, from, cluster string, do func(place string, lines
 	}
 	return do(place.Name, place.Lines)
 }
+
+// The names of the service's copies of a bucket's secret key and CA, beside the configuration file.
+const (
+	S3SecretCopy = "s3-secret-key"
+	S3CACopy     = "s3-ca.crt"
+)

@@ -30,7 +30,7 @@ type backupStatus struct {
 }
 
 func backupStatusCommand() *cli.Command {
-	flags := slices.DeleteFunc(backupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
+	flags := slices.DeleteFunc(BackupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
 		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all\n" +

@@ -10,8 +10,8 @@ import (
 	"limpet/cli/cmdline"
 )
 
-// checkLocalPath returns an error if a path looks like a remote address, unless a file or folder has that name.
-func checkLocalPath(what, path string) error {
+// CheckLocalPath returns an error if a path looks like a remote address, unless a file or folder has that name.
+func CheckLocalPath(what, path string) error {
 	refusal := backup.CheckPath(path)
 	if refusal == nil {
 		return nil
@@ -35,7 +35,7 @@ func CheckFolderFlags(command *cli.Command) {
 	}
 	command.Action = func(c *cli.Context) error {
 		for _, flag := range []string{"data-dir", "wal-dir", "temp-dir"} {
-			if err := checkLocalPath("--"+flag, c.String(flag)); err != nil {
+			if err := CheckLocalPath("--"+flag, c.String(flag)); err != nil {
 				return err
 			}
 		}

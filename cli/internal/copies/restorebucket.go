@@ -18,12 +18,6 @@ import (
 // The service gets copies of a bucket's keys and CA, as from limpet backup enable. It cannot read the operator's files,
 // and the operator may delete them.
 
-// The names of the copies, beside the configuration file.
-const (
-	s3SecretCopy = "s3-secret-key"
-	s3CACopy     = "s3-ca.crt"
-)
-
 // copyBucketFiles replaces the files that the command line names by their content.
 func (r machineRestore) copyBucketFiles() (err error) {
 	config := r.config
@@ -53,7 +47,7 @@ func (r machineRestore) copyBucketFiles() (err error) {
 		if config.s3CA, err = os.ReadFile(file); err != nil {
 			return fmt.Errorf("--s3-endpoint-ca: %w", err)
 		}
-		config.doc.Set("s3-endpoint-ca", serverflags.TextNode(config.beside(s3CACopy)))
+		config.doc.Set("s3-endpoint-ca", serverflags.TextNode(config.beside(S3CACopy)))
 	}
 	return nil
 }

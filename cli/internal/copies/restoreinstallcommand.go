@@ -79,7 +79,7 @@ func (cmd *installCommand) addBucket(c *cli.Context, store backup.S3) {
 		cmd.add("--s3-skip-ssl-verify")
 	}
 	if store.CAFile != "" {
-		cmd.add("--s3-endpoint-ca=" + cmd.lasting(store.CAFile, s3CACopy))
+		cmd.add("--s3-endpoint-ca=" + cmd.lasting(store.CAFile, S3CACopy))
 	}
 
 	const checkKeys = `sh -c ': ${AWS_ACCESS_KEY_ID:?} ${AWS_SECRET_ACCESS_KEY:?}'`

@@ -60,7 +60,7 @@ func saveCommand() *cli.Command {
 			"    limpet snapshot save --data-dir /var/lib/limpet --endpoints https://board1:2379\n" +
 			"    limpet snapshot save --place 's3://boards/kitchen?endpoint=s3.example.org'",
 		Flags: append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
-		Action: withArgumentOrFlag("out", 0, func(c *cli.Context, args []string) error {
+		Action: WithArgumentOrFlag("out", 0, func(c *cli.Context, args []string) error {
 			mc, err := connect.NewClient(c)
 			if err != nil {
 				return err

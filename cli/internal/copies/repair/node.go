@@ -1,4 +1,4 @@
-package copies
+package repair
 
 import (
 	"github.com/urfave/cli/v2"

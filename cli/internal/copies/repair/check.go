@@ -1,4 +1,4 @@
-package copies
+package repair
 
 import (
 	"errors"
@@ -12,12 +12,11 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
-	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
-	"limpet/cli/serverflags"
 	"limpet/internal/plural"
 	"limpet/server"
 )
@@ -54,7 +53,7 @@ func CheckCommand() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			cfg, err := checkedConfig(c)
+			cfg, err := copies.MemberConfig(c)
 			if err != nil {
 				return err
 			}
@@ -69,21 +68,6 @@ func CheckCommand() *cli.Command {
 			return err
 		},
 	}
-}
-
-// checkedConfig returns the settings of the member in the data directory, as far as they are known: those of the
-// installed member if it is that one, and else those in the environment, as in a container.
-func checkedConfig(c *cli.Context) (server.Config, error) {
-	dir, err := connect.DataDir(c)
-	if err != nil {
-		return server.Config{}, err
-	}
-	if n := change.FindNodeIn(dir); n != nil {
-		return n.Config, nil
-	}
-	cfg, err := serverflags.ReadVariables()
-	cfg.DataDir = dir
-	return cfg, err
 }
 
 // fileProgress shows on a terminal which file is being read.

@@ -1,0 +1,3 @@
+package repair_test
+
+import _ "limpet/cli" // for clitest.NewApp
