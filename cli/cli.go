@@ -14,6 +14,7 @@ import (
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/repair"
+	"limpet/cli/internal/copies/transfer"
 	"limpet/cli/internal/doctor"
 	"limpet/cli/internal/k3smove"
 	"limpet/cli/internal/program"
@@ -83,7 +84,7 @@ func newApp(version string, out io.Writer) *cli.App {
 		}},
 		{"Connect clients and migrate data", []*cli.Command{
 			k3smove.Command(), setup.K3sCommand(), setup.CertCommand(), gatewayCommand(), grpcProxyCommand(),
-			copies.ImportCommand(version), copies.ExportCommand(),
+			transfer.ImportCommand(version), transfer.ExportCommand(),
 		}},
 		{"About this program", []*cli.Command{completionCommand(), manCommand(version)}},
 	})

@@ -13,7 +13,6 @@ var (
 	awaitShipped         = copiestest.AwaitShipped
 	cleanEnv             = clitest.CleanEnv
 	connectTo            = clitest.ConnectTo
-	enableAuth           = clitest.EnableAuth
 	fetchAsEtcdctl       = copiestest.FetchAsEtcdctl
 	kineFile             = copiestest.KineFile
 	limpet               = clitest.Limpet

@@ -111,27 +111,6 @@ func TestSecondRestoreFromABackupBeginsAbove(t *testing.T) {
 	}
 }
 
-func TestSecondImportBeginsAbove(t *testing.T) {
-	cleanEnv(t)
-	dir := newDataDir(t)
-	args := []string{"import", "kine", kineFile(t), "--data-dir", dir, "--bump-revision", "1000000000"}
-	out := mustRun(t, args...)
-	if !strings.Contains(out, "no trace of an earlier") || !strings.Contains(out, "restart k3s") {
-		t.Errorf("got %s", out)
-	}
-	seen := useMember(t, dir, nil)
-	if err := os.Rename(dir, dir+".old"); err != nil {
-		t.Fatal(err)
-	}
-	var second importReport
-	if err := json.Unmarshal([]byte(mustRun(t, append(args, "-o", "json")...)), &second); err != nil {
-		t.Fatal(err)
-	}
-	if second.MemberRevision <= seen || len(second.RevisionWarnings) != 1 {
-		t.Errorf("got %+v, want a revision above %d and a warning", second, seen)
-	}
-}
-
 // TestNoAdviceToStartACopy restores on a node that has a member.
 func TestNoAdviceToStartACopy(t *testing.T) {
 	cleanEnv(t)

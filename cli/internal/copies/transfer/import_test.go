@@ -1,6 +1,7 @@
-package copies
+package transfer
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
@@ -109,4 +110,25 @@ func TestImportWithoutRights(t *testing.T) {
 	}
 	mustRun(t, "import", "kine", file, "--data-dir", dir+"2", "--dry-run")
 	mustRun(t, "import", "kine", file, "--data-dir", dir, "--temp-dir", sim.TempDir(t))
+}
+
+func TestSecondImportBeginsAbove(t *testing.T) {
+	cleanEnv(t)
+	dir := newDataDir(t)
+	args := []string{"import", "kine", kineFile(t), "--data-dir", dir, "--bump-revision", "1000000000"}
+	out := mustRun(t, args...)
+	if !strings.Contains(out, "no trace of an earlier") || !strings.Contains(out, "restart k3s") {
+		t.Errorf("got %s", out)
+	}
+	seen := useMember(t, dir, nil)
+	if err := os.Rename(dir, dir+".old"); err != nil {
+		t.Fatal(err)
+	}
+	var second importReport
+	if err := json.Unmarshal([]byte(mustRun(t, append(args, "-o", "json")...)), &second); err != nil {
+		t.Fatal(err)
+	}
+	if second.MemberRevision <= seen || len(second.RevisionWarnings) != 1 {
+		t.Errorf("got %+v, want a revision above %d and a warning", second, seen)
+	}
 }

@@ -1,0 +1,3 @@
+package transfer_test
+
+import _ "limpet/cli" // for clitest.NewApp
