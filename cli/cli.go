@@ -13,6 +13,7 @@ import (
 	"limpet/cli/history"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies"
+	"limpet/cli/internal/copies/backup"
 	"limpet/cli/internal/copies/repair"
 	"limpet/cli/internal/copies/transfer"
 	"limpet/cli/internal/doctor"
@@ -79,7 +80,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			history.RevertCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(),
 		}},
 		{"Back up and recover", []*cli.Command{
-			copies.BackupCommand(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
+			backup.Command(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
 			repair.RecoverCommand(version), repair.CheckCommand(), compactCommand(),
 		}},
 		{"Connect clients and migrate data", []*cli.Command{

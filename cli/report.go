@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"limpet/cli/internal/copies"
+	"limpet/cli/internal/copies/backup"
 	"limpet/cli/printer"
 	"limpet/cluster"
 )
@@ -34,7 +34,7 @@ func printReport(w *strings.Builder, r *cluster.Report) {
 		fmt.Fprintf(w, "k3s: %v\n", r.K3s)
 	}
 	if best := r.ShippingMember(); best != nil {
-		copies.PrintBackupLines(w, best, best.BackupState())
+		backup.PrintLines(w, best, best.BackupState())
 	}
 	if r.Rotation != nil {
 		fmt.Fprintf(w, "the token is being rotated: %s\n", rotationText(r))

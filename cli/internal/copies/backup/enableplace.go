@@ -1,4 +1,4 @@
-package copies
+package backup
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"limpet/backup"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 )
@@ -100,7 +101,7 @@ func (e *backupEnabler) storeBucketSettings(store backup.S3) error {
 	if store.CredentialsFile == "" {
 		e.change.Unset("s3-credentials-file")
 		e.change.Set("s3-access-key", store.AccessKey)
-		e.change.SetSecret("s3-secret-key-file", S3SecretCopy, store.SecretKey+"\n")
+		e.change.SetSecret("s3-secret-key-file", copies.S3SecretCopy, store.SecretKey+"\n")
 	}
 	if e.c.IsSet("s3-timeout") {
 		e.change.Set("s3-timeout", store.Timeout.String())
@@ -115,6 +116,6 @@ func (e *backupEnabler) storeBucketSettings(store backup.S3) error {
 		return nil
 	}
 	authority, err := os.ReadFile(store.CAFile)
-	e.change.SetSecret("s3-endpoint-ca", S3CACopy, string(authority))
+	e.change.SetSecret("s3-endpoint-ca", copies.S3CACopy, string(authority))
 	return err
 }

@@ -1,4 +1,4 @@
-package copies
+package backup
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/recoverykey"
@@ -75,7 +76,7 @@ func verifyBackup(c *cli.Context) error {
 // linesToVerify returns the line of this machine's member, if the place has it and --cluster is not given. Otherwise
 // it returns all. The error says why the place does not protect that member.
 func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archive.Line, error) {
-	cfg, _ := MemberConfig(c) // the machine need not have a member
+	cfg, _ := copies.MemberConfig(c) // the machine need not have a member
 	id, _ := datadir.ReadIdentity(cfg.DataDir)
 	if c.String("cluster") != "" || !id.InCluster() {
 		return all, nil

@@ -1,4 +1,4 @@
-package copies
+package backup
 
 import (
 	"cmp"
@@ -14,6 +14,7 @@ import (
 	"limpet/archive"
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
@@ -30,7 +31,7 @@ type backupStatus struct {
 }
 
 func backupStatusCommand() *cli.Command {
-	flags := slices.DeleteFunc(BackupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
+	flags := slices.DeleteFunc(copies.BackupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return &cli.Command{
 		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
 		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all\n" +
@@ -92,7 +93,7 @@ func showBackupStatus(c *cli.Context) error {
 		return errors.Join(printer.JSON(c.App.Writer, st), err)
 	}
 	var text strings.Builder
-	PrintBackupLines(&text, m, state)
+	PrintLines(&text, m, state)
 	for _, warning := range report.BackupWarnings() {
 		text.WriteString(printer.Printable(warning) + "\n")
 	}
@@ -126,8 +127,8 @@ func printMonthlyCost(w io.Writer, cost *archive.Cost) {
 		printer.SizeText(cost.ReadBytes), plural.Count(cost.Reads, "read"), printer.SizeText(cost.ListBytes))
 }
 
-// PrintBackupLines prints where the backup of a member is, these words for how far it is, and its last check.
-func PrintBackupLines(w io.Writer, m *cluster.MemberReport, state string) {
+// PrintLines prints where the backup of a member is, these words for how far it is, and its last check.
+func PrintLines(w io.Writer, m *cluster.MemberReport, state string) {
 	_, _ = fmt.Fprintf(w, "backup in %s: %s\n", printer.Printable(m.Backup.Place), state)
 	_, _ = fmt.Fprintf(w, "the backup was %s\n", m.BackupCheck())
 }

@@ -1,0 +1,3 @@
+package backup_test
+
+import _ "limpet/cli" // for clitest.NewApp
