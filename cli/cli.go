@@ -15,6 +15,8 @@ import (
 	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/backup"
 	"limpet/cli/internal/copies/repair"
+	"limpet/cli/internal/copies/restore"
+	"limpet/cli/internal/copies/snapshot"
 	"limpet/cli/internal/copies/transfer"
 	"limpet/cli/internal/doctor"
 	"limpet/cli/internal/k3smove"
@@ -80,7 +82,7 @@ func newApp(version string, out io.Writer) *cli.App {
 			history.RevertCommand(), history.HistoryCommand(), history.DiffCommand(), history.UndeleteCommand(),
 		}},
 		{"Back up and recover", []*cli.Command{
-			backup.Command(), copies.RestoreBackupCommand(version), copies.SnapshotCommand(version),
+			backup.Command(), restore.Command(version), snapshot.Command(version),
 			repair.RecoverCommand(version), repair.CheckCommand(), compactCommand(),
 		}},
 		{"Connect clients and migrate data", []*cli.Command{

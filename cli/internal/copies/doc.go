@@ -1,3 +1,3 @@
-// Package copies has the commands that make, check and use copies of the data: backup, snapshot, restore, import,
-// export, check and recover.
+// Package copies has the flags and arguments that the commands for copies of the data share. The commands are in the
+// packages backup, snapshot, restore, transfer and repair below it.
 package copies

@@ -1,0 +1,3 @@
+package restore_test
+
+import _ "limpet/cli" // for clitest.NewApp

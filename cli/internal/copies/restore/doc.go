@@ -1,0 +1,2 @@
+// Package restore has limpet restore and limpet snapshot restore.
+package restore

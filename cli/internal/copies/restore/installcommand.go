@@ -1,0 +1,128 @@
+package restore
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies"
+	"limpet/internal/shell"
+)
+
+// keyCopy is the file in which the user is asked to save the recovery key.
+const keyCopy = "recovery.key"
+
+// installCommand is the command line that does a restore on a new card. It has no secrets.
+type installCommand struct {
+	removed []string // directories that an uninstaller deletes before the restore
+
+	restore shell.Command
+	hints   string   // what the user must do first, in whole lines
+	copies  []string // the files that hints asks for
+	keys    []string // commands that provide a bucket's credentials, or fail without them
+}
+
+// installCommand returns the command for this restore. member has the settings with which it has opened a bucket.
+func (r *backupRestore) installCommand(member backup.S3, removed ...string) *installCommand {
+	c, source := r.c, cmp.Or(r.source, "PLACE")
+	store, _ := backupplace.BucketSettings(c, member, source) // the next restore reports a bad flag
+	cmd := &installCommand{removed: removed}
+	switch {
+	case !backup.IsBucket(source):
+		source = cmd.lasting(source, "backup")
+	case !c.IsSet("s3-endpoint") && !strings.Contains(source, "endpoint=") && !store.SameStore(backup.DefaultS3()):
+		source = backup.FullPlace(source, store)
+	}
+	cmd.restore = shell.New("sh", "install.sh", "--restore-from", source)
+
+	switch file := c.String("recovery-key-file"); {
+	case len(r.keys) == 0:
+	case file == "", file == "-":
+		cmd.add("--recovery-key-file", cmd.askFor("the recovery key", keyCopy))
+	default:
+		cmd.add("--recovery-key-file", cmd.lasting(file, keyCopy))
+	}
+
+	if !r.target.Time.IsZero() {
+		cmd.add("--restore-at", r.target.Time.Format(time.RFC3339Nano))
+	}
+	if r.cluster != "" {
+		cmd.add("--restore-cluster", r.cluster)
+	}
+	for _, name := range []string{"revision", "member"} {
+		if c.IsSet(name) {
+			cmd.add("--restore-"+name, c.String(name))
+		}
+	}
+	if backup.IsBucket(source) {
+		cmd.addBucket(c, store.At(source))
+	}
+	return cmd
+}
+
+func (cmd *installCommand) add(words ...string) { cmd.restore = cmd.restore.With(words...) }
+
+// addBucket passes on what opens a bucket. The uninstaller deletes the member's settings and keys.
+func (cmd *installCommand) addBucket(c *cli.Context, store backup.S3) {
+	for _, name := range []string{"s3-endpoint", "s3-region", "s3-bucket-lookup-type", "s3-insecure", "s3-timeout"} {
+		if c.IsSet(name) {
+			cmd.add("--" + name + "=" + c.String(name))
+		}
+	}
+	if store.SkipVerify {
+		cmd.add("--s3-skip-ssl-verify")
+	}
+	if store.CAFile != "" {
+		cmd.add("--s3-endpoint-ca=" + cmd.lasting(store.CAFile, copies.S3CACopy))
+	}
+
+	const checkKeys = `sh -c ': ${AWS_ACCESS_KEY_ID:?} ${AWS_SECRET_ACCESS_KEY:?}'`
+	switch {
+	case c.IsSet("s3-credentials-file") && !cmd.removes(store.CredentialsFile):
+		cmd.add("--s3-credentials-file=" + store.CredentialsFile)
+	case c.IsSet("s3-secret-key-file") && !cmd.removes(store.SecretKeyFile):
+		cmd.add("--s3-access-key="+store.AccessKey, "--s3-secret-key-file="+store.SecretKeyFile)
+	case store.SecretKeyFile != "":
+		export := shell.Command{}.Set("AWS_ACCESS_KEY_ID", shell.Literal(store.AccessKey)).
+			Set("AWS_SECRET_ACCESS_KEY", shell.FromFile("sudo ", store.SecretKeyFile))
+		cmd.keys = []string{"export " + export.String(), checkKeys}
+	case store.AccessKey+store.CredentialsFile+os.Getenv("AWS_ACCESS_KEY_ID") != "":
+		cmd.hints += "First export the bucket's credentials as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.\n"
+		cmd.keys = []string{checkKeys}
+	}
+}
+
+func (cmd *installCommand) removes(file string) bool {
+	path, err := filepath.Abs(file)
+	isInside := func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
+	return err != nil || slices.ContainsFunc(cmd.removed, isInside)
+}
+
+// lasting returns file, or the name of a copy if the uninstaller removes file.
+func (cmd *installCommand) lasting(file, copyName string) string {
+	if cmd.removes(file) {
+		return cmd.askFor(file, copyName)
+	}
+	return file
+}
+
+func (cmd *installCommand) askFor(what, copyName string) string {
+	cmd.hints += "First save " + what + " as " + copyName + " in the directory of install.sh.\n"
+	cmd.copies = append(cmd.copies, copyName)
+	return copyName
+}
+
+// after returns the hints and a line that begins with uninstall. That line deletes nothing if the restore would lack
+// a file or the bucket's credentials.
+func (cmd *installCommand) after(uninstall string) string {
+	guard := shell.New("ls", "install.sh").With(cmd.copies...)
+	steps := slices.Concat([]string{guard.String()}, cmd.keys, []string{uninstall, cmd.restore.String()})
+	return cmd.hints + "    " + strings.Join(steps, " && ") + "\n"
+}

@@ -1,0 +1,197 @@
+package restore
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"limpet/archive"
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
+	"limpet/cli/internal/copies/newmember"
+	"limpet/cli/internal/setup"
+	"limpet/cli/printer"
+	"limpet/cli/serverflags"
+	"limpet/internal/member/authmark"
+	"limpet/internal/member/settings"
+	"limpet/safefile"
+	"limpet/server"
+	"limpet/sqlstore"
+)
+
+// machineRestore rebuilds a member with its settings, keys and files. It is the job of --config-file, which install.sh
+// gives.
+type machineRestore struct {
+	*backupRestore
+	config *configRestore
+}
+
+func (r machineRestore) run() error {
+	r.cluster = cmp.Or(r.cluster, r.config.doc.Value("cluster-name"))
+	if err := r.chooseLine(); err != nil {
+		return err
+	}
+	if err := r.mergeSettings(); err != nil {
+		return err
+	}
+	if newmember.InstallerRestores() && hasWholeMember(r.cfg.DataDir) {
+		return r.runAroundData()
+	}
+	if err := r.checkDataDir(); err != nil {
+		return err
+	}
+
+	if err := r.writeAndCheckKeys(); err != nil {
+		return err
+	}
+	if err := r.config.makeParents(r.cfg.DataDir); err != nil { // the database is built there
+		return err
+	}
+	d, err := r.buildDatabase()
+	if err != nil {
+		return err
+	}
+	if err := r.checkSite(&d.Restoring); err != nil {
+		return err
+	}
+
+	isService := newmember.InstallerRestores() && r.config.file == connect.InstalledConfigFile
+	r.files.isNewK3sCard = isService && r.restoresK3s()
+	if err := r.restoreFiles(d.filesRev); err != nil {
+		return err
+	}
+	if err := r.config.write(); err != nil {
+		return err
+	}
+	if r.old != nil {
+		d.BackupValues = r.old.BackupValues
+	}
+	if err := r.markLostAuth(d); err != nil {
+		return err
+	}
+	if err := r.fillDirectory(d); err != nil {
+		return err
+	}
+
+	// The configuration file has the backup that the operator wants.
+	r.result.OldBackup = nil
+	setup.WarnOfMemberSettings(r.c, r.config.file) // the settings are the newest, but k3s's files may be older
+	return r.printResult()
+}
+
+// markLostAuth keeps the member from serving an earlier state without authentication, if the newest one has it. The
+// restored settings are the newest, and so have the ports that relied on it. The check reads all changes since the
+// backup's last full copy, so it is left out for a member whose ports all require certificates, as for k3s.
+func (r machineRestore) markLostAuth(d *builtDatabase) error {
+	ctx, dir := r.c.Context, r.cfg.DataDir
+	_, merged, _ := r.config.doc.Read() // writeAndCheckKeys has checked the settings
+	if r.target == (archive.Target{}) || len(settings.OpenClientURLs(&merged)) == 0 {
+		return nil
+	}
+	r.line.Progress = nil // its line is gone
+	if authmark.IsOnIn(ctx, sqlstore.FileSource(d.Database)) || !authmark.IsOnIn(ctx, r.line.Source()) {
+		return nil
+	}
+
+	if err := r.written.beforeWrite(filepath.Join(dir, authmark.FileName)); err != nil {
+		return err
+	}
+	if err := safefile.MakeDirs(dir, 0o700); err != nil {
+		return err
+	}
+	return authmark.Mark{State: authmark.On}.Save(dir)
+}
+
+// mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.
+func (r machineRestore) mergeSettings() error {
+	members, replaces, err := r.readMember(true)
+	if err != nil {
+		return err
+	}
+	lacksNewestKey := r.old != nil && r.old.Encrypted && r.line.PublicKey() == "" && len(r.line.Summary().Ranges) > 0
+	if lacksNewestKey && !r.config.isGiven("backup-public-key") && !r.config.isTrial() {
+		return errors.New("the cluster has replaced this recovery key, so the restore would bring back old secrets. " +
+			"Put the old and the new recovery key into one file. If the new one is lost, give --backup-public-key")
+	}
+	r.explainSettings(members)
+
+	if err := r.copyBucketFiles(); err != nil {
+		return err
+	}
+	if r.old != nil {
+		r.takeBucketKeys()
+	}
+	if err := r.config.merge(r.old, replaces, r.c.String("from"), r.line.PublicKey()); err != nil {
+		return err
+	}
+	r.config.apply(&r.cfg)
+
+	r.files.own = r.config.ownFiles(r.old)
+	if len(r.files.roots) == 0 {
+		r.files.roots = r.config.includes(r.old)
+	}
+	isUnknown := r.old == nil && len(r.files.roots) == 0 && !r.config.isGiven("backup-include")
+	if isUnknown && r.line.Summary().FilesRevision > 0 {
+		r.files.roots = []string{"/"} // an older release has shipped files, but not the setting
+	}
+	return nil
+}
+
+// writeAndCheckKeys has the only writes that come before a refusal: the checks of the settings and of the site read the
+// key files.
+func (r machineRestore) writeAndCheckKeys() error {
+	source := "cluster " + r.line.Cluster()
+	if r.old != nil {
+		source += ", member " + printer.Printable(r.old.Name) + ","
+	}
+	if err := r.written.useMarker(r.config.file+".restoring", source); err != nil {
+		return err
+	}
+
+	if err := r.config.writeKeyFiles(r.old); err != nil {
+		return err
+	}
+	if err := r.config.doc.Check(r.c.App.ErrWriter, serverflags.Settings()); err != nil {
+		return fmt.Errorf("the member could not start with the restored settings: %w", err)
+	}
+	return nil
+}
+
+// checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for
+// the installed service: files in another directory harm nothing, and the member looks again when it starts.
+func (r machineRestore) checkSite(restoring *server.Restoring) error {
+	restoring.Site.IsTrial = r.config.isTrial()
+	c, cfg := r.c, r.cfg
+	flags := r.config.doc.Flags()
+	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
+	if urls := flags["listen-peer-urls"]; urls != "" {
+		cfg.ListenPeerURLs = cmdline.SplitList(urls)
+	}
+	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
+	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
+	err := checkSite(c, cfg, restoring)
+	isForService := newmember.InstallerStarts() || r.config.file == connect.InstalledConfigFile
+	if err != nil && !isForService {
+		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
+			"or see limpet help restore/rehearse-a-restore")
+		return c.Context.Err()
+	}
+	return err
+}
+
+// explainSettings says whose settings are restored, and what the backup lacks.
+func (r machineRestore) explainSettings(members []archive.Settings) {
+	switch {
+	case r.old == nil:
+		r.result.warn("the backup has no settings, as with an older limpet: give the old node's flags again. " +
+			"Without --backup-include, files are no longer backed up")
+	case !r.old.Encrypted:
+		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
+			"back before you start it: /var/lib/rancher/k3s/server/token")
+	}
+	if len(members) > 1 && !r.c.IsSet("member") {
+		r.result.note(fmt.Sprintf("the backup has the settings of %s; using those of %s (--member chooses others)",
+			memberNames(members), printer.Printable(r.old.Name)))
+	}
+}

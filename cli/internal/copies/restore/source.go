@@ -1,0 +1,61 @@
+package restore
+
+import (
+	"bytes"
+	"errors"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/internal/copies/newmember"
+	"limpet/cli/internal/copies/snapshotplace"
+	"limpet/cli/internal/copies/workdir"
+	"limpet/cli/internal/lazy"
+	"limpet/migrate"
+)
+
+// snapshotName matches the names that limpet, k3s and people give to snapshots.
+var snapshotName = lazy.Regexp(`^latest$|-\d{10}(\.\w+)*$|\.(db|zip|zst|age)$`)
+
+// isFileSource reports whether the source of limpet restore is one file, and not the place of a continuous backup.
+// In --place, a name does not decide: releases take any name there as a place.
+func isFileSource(source string, isArgument bool) bool {
+	if info, err := os.Stat(source); err == nil {
+		return !info.IsDir()
+	}
+	_, name := backup.SplitLocation(source)
+	return isArgument && snapshotName().MatchString(name)
+}
+
+// isKine reports whether a file is a SQLite database without an application ID, which limpet's have at byte 68.
+func isKine(file string) bool {
+	head := make([]byte, 72)
+	if f, err := os.Open(file); err == nil {
+		_, _ = f.ReadAt(head, 0)
+		_ = f.Close()
+	}
+	return bytes.HasPrefix(head, []byte("SQLite format 3")) && bytes.HasSuffix(head, make([]byte, 4))
+}
+
+// withKine is snapshotplace.WithDatabase for the SQLite file of k3s.
+func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
+	folder, err := workdir.Open(c.String("data-dir"), c.String("temp-dir"), file)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, folder.Close()) }()
+	src, err := migrate.OpenKine(file)
+	if err != nil {
+		return err
+	}
+	progress, done := workdir.ShowProgress(os.Stderr)
+	s, err := workdir.Copy(c, src, folder.Database(), progress)
+	done()
+	if err := errors.Join(err, src.Close()); err != nil {
+		return err
+	}
+	newmember.PrintNotes(c.App.ErrWriter, s.Notes, nil)
+	// The import has compared the hashes of both sides.
+	return do(file, &backup.Contents{Hashed: true, Revision: s.Revision}, &backup.Database{Path: folder.Database()})
+}

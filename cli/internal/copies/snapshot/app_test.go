@@ -1,0 +1,3 @@
+package snapshot_test
+
+import _ "limpet/cli" // for clitest.NewApp

@@ -1,0 +1,2 @@
+// Package snapshot has limpet snapshot and its subcommands. It takes limpet snapshot restore from package restore.
+package snapshot

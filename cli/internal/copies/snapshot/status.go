@@ -1,0 +1,80 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+
+	"limpet/backup"
+	"limpet/cli/internal/copies/snapshotplace"
+	"limpet/cli/printer"
+	"limpet/internal/shell"
+)
+
+// showSnapshot checks a snapshot, and prints what it has.
+func showSnapshot(c *cli.Context, args []string) error {
+	err := snapshotplace.WithAny(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
+		if contents.Etcd {
+			err = snapshotplace.ReadEtcdContents(c, title, contents, d)
+		} else {
+			contents.Keys, err = d.CountKeys()
+		}
+		if err != nil {
+			return err
+		}
+		return printContents(c, title, contents)
+	})
+	if noKey, ok := errors.AsType[*backup.NoKeyError](err); ok {
+		return printContents(c, noKey.Title, noKey.Contents)
+	}
+	return err
+}
+
+func printContents(c *cli.Context, title string, contents *backup.Contents) error {
+	if c.String("output") == "json" {
+		return printer.JSON(c.App.Writer, contents)
+	}
+	rows := contentRows(title, contents)
+	var unknown []string
+	switch {
+	case contents.Etcd:
+		unknown = []string{"raft index", "cluster", "members"}
+		rows = append(rows, [2]string{"format", "etcd; limpet restore imports it"})
+	case contents.Encrypted && contents.SHA256 == "":
+		unknown = []string{"sha256", "database", "keys", "versions", "members"}
+		rows = append(rows, [2]string{"checked", "only the hash; to check pages and rows, give --recovery-key-file"})
+	}
+	tw := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
+		if !slices.Contains(unknown, row[0]) {
+			_, _ = fmt.Fprintf(tw, "%s\t%s\n", row[0], row[1])
+		}
+	}
+	return tw.Flush()
+}
+
+// contentRows returns the names and values that limpet snapshot status prints.
+func contentRows(title string, c *backup.Contents) [][2]string {
+	hash := "none; only pages and rows were checked"
+	if c.Hashed {
+		hash = "right"
+	}
+	compacted := "never"
+	if c.Compacted >= 0 {
+		compacted = fmt.Sprint("up to ", c.Compacted)
+	}
+	kept := printer.SizeText(c.Kept)
+	if c.Compressed != "" {
+		kept += ", " + c.Compressed
+	}
+	return [][2]string{
+		{"snapshot", title}, {"hash", hash}, {"sha256", c.SHA256}, {"file", kept + encryptedText(c)},
+		{"database", printer.SizeText(c.Bytes)}, {"revision", fmt.Sprint(c.Revision)}, {"keys", fmt.Sprint(c.Keys)},
+		{"versions", fmt.Sprint(c.Versions)}, {"compacted", compacted}, {"raft index", fmt.Sprint(c.Index)},
+		{"cluster", c.Cluster}, {"members", shell.Filter(strings.Join(c.Members, ", "))},
+	}
+}
