@@ -12,7 +12,6 @@ import (
 	"limpet/api"
 	"limpet/cli/history"
 	"limpet/cli/internal/change"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/backup"
 	"limpet/cli/internal/copies/repair"
 	"limpet/cli/internal/copies/restore"
@@ -94,7 +93,7 @@ func newApp(version string, out io.Writer) *cli.App {
 	program.Complete(app, api.Version)
 	addManual(app)
 	for _, c := range app.Commands {
-		copies.CheckFolderFlags(c)
+		checkFolderFlags(c)
 	}
 	return app
 }

@@ -2,10 +2,12 @@ package copies
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/program"
 )
@@ -30,4 +32,16 @@ func AbsolutePaths(list string) (paths []string, err error) {
 		paths[i], err = filepath.Abs(paths[i])
 	}
 	return paths, err
+}
+
+// CheckLocalPath returns an error if a path looks like a remote address, unless a file or folder has that name.
+func CheckLocalPath(what, path string) error {
+	refusal := backup.CheckPath(path)
+	if refusal == nil {
+		return nil
+	}
+	if _, err := os.Lstat(path); err != nil {
+		return fmt.Errorf("%s: %w", what, refusal)
+	}
+	return nil
 }

@@ -26,12 +26,15 @@ func IsBrief(c *cli.Context) bool {
 }
 
 // Details returns w, or io.Discard if the command is brief.
-func Details(c *cli.Context, w io.Writer) io.Writer {
-	if IsBrief(c) {
+func (d Dialog) Details(w io.Writer) io.Writer {
+	if d.IsBrief {
 		return io.Discard
 	}
 	return w
 }
+
+// Details is Dialog.Details for the command of c.
+func Details(c *cli.Context, w io.Writer) io.Writer { return DialogOf(c).Details(w) }
 
 // WithoutEmptyLines returns text as a brief command prints it.
 func WithoutEmptyLines(text string) string {

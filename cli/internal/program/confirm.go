@@ -18,29 +18,32 @@ func YesFlag() cli.Flag {
 	return &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask for confirmation"}
 }
 
+// Confirm is Dialog.Confirm for the command of c.
+func Confirm(c *cli.Context, warning string) error { return DialogOf(c).Confirm(c.Context, warning) }
+
 // Confirm returns an error unless the command has --yes, or the user agrees. warning may be empty.
-func Confirm(c *cli.Context, warning string) error {
-	if cause := context.Cause(c.Context); cause != nil { // Ctrl-C overrides --yes
+func (d Dialog) Confirm(ctx context.Context, warning string) error {
+	if cause := context.Cause(ctx); cause != nil { // Ctrl-C overrides --yes
 		return fmt.Errorf("%w. Nothing was changed", cause)
 	}
-	if c.Bool("yes") || Agrees(c, strings.TrimSpace(warning+" Type yes to continue:")+" ") {
+	if d.SaysYes || d.Agrees(ctx, strings.TrimSpace(warning+" Type yes to continue:")+" ") {
 		return nil
 	}
 	return errors.New("nothing was changed; type yes, or add --yes")
 }
 
 // Agrees prints a question to the standard error, and reports whether the next line of the standard input is yes.
-// A hang-up and the end of c.Context count as no.
-func Agrees(c *cli.Context, question string) bool {
-	agrees, _ := Ask(c, question)
+// A hang-up and the end of ctx count as no.
+func (d Dialog) Agrees(ctx context.Context, question string) bool {
+	agrees, _ := d.Ask(ctx, question)
 	return agrees
 }
 
 // Ask is Agrees for a caller that must know whether the standard input was empty.
-func Ask(c *cli.Context, question string) (agrees, hasNoInput bool) {
-	ctx, stop := signal.NotifyContext(c.Context, syscall.SIGHUP)
+func (d Dialog) Ask(ctx context.Context, question string) (agrees, hasNoInput bool) {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer stop()
-	_, _ = fmt.Fprint(c.App.ErrWriter, question)
+	_, _ = fmt.Fprint(d.Err, question)
 	input, answer := bufio.NewReader(os.Stdin), make(chan string, 1)
 	// Owner: this call. After a signal, it ends with the process.
 	go func() {

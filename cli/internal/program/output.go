@@ -45,26 +45,39 @@ func checkOutput(c *cli.Context, value string) error {
 }
 
 // PrintResult prints result as JSON if --output says so, and else the formatted text.
-func PrintResult(c *cli.Context, result any, format string, args ...any) error {
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, result)
+func (d Dialog) PrintResult(result any, format string, args ...any) error {
+	if d.IsJSON {
+		return printer.JSON(d.Out, result)
 	}
-	_, err := fmt.Fprintf(filteredWriter{c.App.Writer}, format, args...)
+	_, err := fmt.Fprintf(filteredWriter{d.Out}, format, args...)
 	return err
 }
 
-// TextWriter returns where a command prints text before its result. With JSON, the standard output has only the result.
-func TextWriter(c *cli.Context) io.Writer {
-	if c.String("output") == "json" {
-		return c.App.ErrWriter
-	}
-	return c.App.Writer
+// PrintResult is Dialog.PrintResult for the command of c.
+func PrintResult(c *cli.Context, result any, format string, args ...any) error {
+	return DialogOf(c).PrintResult(result, format, args...)
 }
 
-// PrintWith is PrintResult for a result whose text has a function of its own.
-func PrintWith[T any](c *cli.Context, result T, printText func(io.Writer, T) error) error {
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, result)
+// TextWriter returns where a command prints text before its result. With JSON, the standard output has only the result.
+func (d Dialog) TextWriter() io.Writer {
+	if d.IsJSON {
+		return d.Err
 	}
-	return printText(c.App.Writer, result)
+	return d.Out
+}
+
+// TextWriter is Dialog.TextWriter for the command of c.
+func TextWriter(c *cli.Context) io.Writer { return DialogOf(c).TextWriter() }
+
+// PrintTo is Dialog.PrintResult for a result whose text has a function of its own.
+func PrintTo[T any](d Dialog, result T, printText func(io.Writer, T) error) error {
+	if d.IsJSON {
+		return printer.JSON(d.Out, result)
+	}
+	return printText(d.Out, result)
+}
+
+// PrintWith is PrintTo for the command of c.
+func PrintWith[T any](c *cli.Context, result T, printText func(io.Writer, T) error) error {
+	return PrintTo(DialogOf(c), result, printText)
 }

@@ -30,15 +30,20 @@ func Flag() cli.Flag {
 
 // Read returns the keys from Flag or LIMPET_RECOVERY_KEY, or nil if none was given. It may read the standard
 // input, so a command calls it only once.
-func Read(c *cli.Context) (keys archive.RecoveryKeys, err error) {
-	file, source := c.String("recovery-key-file"), "--recovery-key-file"
+func Read(c *cli.Context) (archive.RecoveryKeys, error) {
+	return ReadFile(c.Context, c.String("recovery-key-file"))
+}
+
+// ReadFile is Read for a value of Flag, which may be empty.
+func ReadFile(ctx context.Context, file string) (keys archive.RecoveryKeys, err error) {
+	source := "--recovery-key-file"
 	var data []byte
 	switch {
 	case strings.HasPrefix(strings.ToUpper(file), "AGE-SECRET-KEY-"):
 		err = errors.New("give the name of a file, or the key itself in " + recoveryKeyVariable)
 	case file == "-":
 		var text string
-		text, err = ReadInput(c.Context, "Paste the recovery key, and press Enter. It is not shown.")
+		text, err = ReadInput(ctx, "Paste the recovery key, and press Enter. It is not shown.")
 		data = []byte(text)
 	case file != "":
 		data, err = textfile.Read(file)
@@ -65,14 +70,14 @@ func ReadInput(ctx context.Context, prompt string) (string, error) {
 	return strings.TrimSpace(string(textfile.Decode(data))), err
 }
 
-// AskForMissing asks for the keys that a command needs, but was not given. It returns nil without a terminal, with
-// --yes, and if the user has no key.
-func AskForMissing(c *cli.Context) (archive.RecoveryKeys, error) {
-	if !printer.IsTerminal(os.Stdin) || c.Bool("yes") {
+// AskForMissing asks for the keys that a command needs, but was not given. It returns nil without a terminal,
+// and if the user has no key.
+func AskForMissing(ctx context.Context) (archive.RecoveryKeys, error) {
+	if !printer.IsTerminal(os.Stdin) {
 		return nil, nil
 	}
 
-	text, err := Ask(c.Context, "The data is in an encrypted copy. Paste its recovery key; it is not shown. "+
+	text, err := Ask(ctx, "The data is in an encrypted copy. Paste its recovery key; it is not shown. "+
 		"Press Enter alone if you have none.")
 	if text == "" || err != nil {
 		return nil, err

@@ -76,7 +76,7 @@ func verifyBackup(c *cli.Context) error {
 // linesToVerify returns the line of this machine's member, if the place has it and --cluster is not given. Otherwise
 // it returns all. The error says why the place does not protect that member.
 func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archive.Line, error) {
-	cfg, _ := copies.MemberConfig(c) // the machine need not have a member
+	cfg, _ := copies.ReadOptions(c).MemberConfig() // the machine need not have a member
 	id, _ := datadir.ReadIdentity(cfg.DataDir)
 	if c.String("cluster") != "" || !id.InCluster() {
 		return all, nil

@@ -53,7 +53,7 @@ func CheckCommand() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			cfg, err := copies.MemberConfig(c)
+			cfg, err := copies.ReadOptions(c).MemberConfig()
 			if err != nil {
 				return err
 			}

@@ -157,7 +157,7 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 
 	_, noToken := server.StoredToken(cfg.DataDir)
 	done := &recovered{survey: survey, hasToken: noToken == nil || cfg.Token+cfg.TokenFile != ""}
-	if !c.Bool("yes-i-lost-quorum") && !program.Agrees(c, recoverQuestion(done.hasToken, effects)) {
+	if !c.Bool("yes-i-lost-quorum") && !program.DialogOf(c).Agrees(c.Context, recoverQuestion(done.hasToken, effects)) {
 		return nil, errors.New("nothing was changed")
 	}
 

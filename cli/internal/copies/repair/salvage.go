@@ -54,7 +54,7 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 	}
 	const question = "This stops limpet, and rebuilds the member from its intact data. Its old files are kept.\n" +
 		restartsText + "Type yes to continue: "
-	agrees, hasNoInput := program.Ask(c, question)
+	agrees, hasNoInput := program.DialogOf(c).Ask(c.Context, question)
 	if hasNoInput && !printer.IsTerminal(os.Stdin) {
 		return errCannotAsk
 	}
@@ -91,9 +91,9 @@ func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys)
 			progress.clear()
 			_, _ = fmt.Fprintln(c.App.ErrWriter, warning)
 			if strings.Contains(warning, finding.NeedsKey) {
-				typed, typingErr = recoverykey.AskForMissing(c)
+				typed, typingErr = recoverykey.AskForMissing(c.Context)
 			}
-			return typed == nil && typingErr == nil && program.Agrees(c, "Type yes to salvage it anyway:\n")
+			return typed == nil && typingErr == nil && program.DialogOf(c).Agrees(c.Context, "Type yes to salvage it anyway:\n")
 		},
 	}, slog.New(slog.DiscardHandler))
 	if typed != nil {
