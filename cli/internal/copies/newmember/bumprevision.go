@@ -1,6 +1,7 @@
 package newmember
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -58,33 +59,29 @@ func BumpFlag(byDefault Bump) cli.Flag {
 	}
 }
 
-// BumpOf returns the value of BumpFlag.
-func BumpOf(c *cli.Context) Bump { return *c.Generic("bump-revision").(*Bump) }
-
-// RestoringOf returns what the flags say about revisions. The places of the installed member are searched for earlier
+// Restoring returns what the flags say about revisions. The places of the installed member are searched for earlier
 // ones.
-func RestoringOf(c *cli.Context, database string) server.Restoring {
-	bump := BumpOf(c)
-	earlier := &server.Earlier{Auto: bump.Auto, Members: InstalledMembers(c)}
+func (o Options) Restoring(ctx context.Context, database string) server.Restoring {
+	earlier := &server.Earlier{Auto: o.Bump.Auto, Members: InstalledMembers(o.Err)}
 	earlier.ReadSnapshot = func(place backup.Place, s backup.Snapshot) (int64, error) {
-		found, err := snapshotplace.FindIn(c, place, s.Name)
+		found, err := snapshotplace.FindIn(ctx, o.Options, place, s.Name)
 		if err != nil {
 			return 0, err
 		}
-		rev, err := snapshotplace.RevisionOf(c, found.File)
+		rev, err := snapshotplace.RevisionOf(ctx, o.Options, found.File)
 		return rev, errors.Join(err, found.RemoveCopy())
 	}
 	return server.Restoring{
-		Database: database, Bump: bump.By, MarkCompacted: c.Bool("mark-compacted"), Earlier: earlier,
+		Database: database, Bump: o.Bump.By, MarkCompacted: o.markCompacted, Earlier: earlier,
 	}
 }
 
 // InstalledMembers returns the settings of the installed member, if there is one. If its file cannot be read, it only
 // warns: the file may have been lost with the data.
-func InstalledMembers(c *cli.Context) []server.Config {
+func InstalledMembers(warnings io.Writer) []server.Config {
 	m, err := connect.FindInstalledMember()
 	if err != nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: warning: cannot search the member's backups and snapshots for "+
+		_, _ = fmt.Fprintf(warnings, "limpet: warning: cannot search the member's backups and snapshots for "+
 			"later revisions, since its settings cannot be read: %v\n", errors.Unwrap(err))
 	}
 	if m == nil {

@@ -161,7 +161,7 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 		return nil, errors.New("nothing was changed")
 	}
 
-	r.Earlier.Members = newmember.InstalledMembers(c)
+	r.Earlier.Members = newmember.InstalledMembers(c.App.ErrWriter)
 	id, rev, err := r.Run()
 	if err != nil {
 		return nil, err

@@ -77,7 +77,7 @@ func (b *board) makeMember(
 	c *cli.Context, cfg server.Config, r server.Restoring, source string,
 ) (made server.Restored, err error) {
 	if b == nil {
-		return newmember.Make(c, cfg, r, "warn")
+		return newmember.Make(c.Context, cfg, r, "warn")
 	}
 	r.Site = b.origin
 	if err := checkSite(c, b.Config, &r); err != nil {
@@ -93,7 +93,7 @@ func (b *board) makeMember(
 	}
 	defer func() { err = errors.Join(err, datadir.ClearStaged(b.Config.DataDir)) }()
 	cfg.DataDir = filepath.Join(b.Config.DataDir, datadir.StagedFolder)
-	if made, err = newmember.Make(c, cfg, r, "warn"); err != nil {
+	if made, err = newmember.Make(c.Context, cfg, r, "warn"); err != nil {
 		return made, err
 	}
 	_, noToken := server.StoredToken(b.Config.DataDir)

@@ -13,6 +13,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/k3s"
@@ -69,7 +70,7 @@ func SnapshotCommand(version string) *cli.Command {
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
 		Flags: restoreFlags(),
 		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
-			return restoreFile(c, newmember.Config(c, version), args[0], nil)
+			return restoreFile(c, newmember.ReadOptions(c, version).Config, args[0], nil)
 		}),
 	}
 }
@@ -79,7 +80,9 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 	if cfg.DataDir == "" {
 		return noDataDirError(c)
 	}
-	with := snapshotplace.WithDatabase
+	with := func(c *cli.Context, name string, do snapshotplace.Func) error {
+		return snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToRestore).WithDatabase(c.Context, name, do)
+	}
 	if isKine(name) {
 		with = withKine
 	}
@@ -92,7 +95,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 		if text := k3s.Installed().RestoreWarning(readK3sData(d.Path, warn), k3s.Keys{}); text != "" {
 			warn(text)
 		}
-		restoring := newmember.RestoringOf(c, d.Path)
+		restoring := newmember.ReadOptions(c, "").Restoring(c.Context, d.Path)
 		searchSnapshotPlaces(c, restoring.Earlier, name, title, contents.Revision)
 		restoring.Tail, restoring.From = d.Tail, contents.Cluster
 		restoring.IsChecked = true
@@ -110,7 +113,7 @@ func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error
 // searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
 // snapshot, location is where it was found, and rev is its revision.
 func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location string, rev int64) {
-	place, err := snapshotplace.Default(c)
+	place, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToRestore).Default()
 	if err == nil && place != nil { // a FILE needs no place
 		earlier.Snapshots = append(earlier.Snapshots, place)
 	}

@@ -50,7 +50,7 @@ func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
 		return err
 	}
 	progress, done := workdir.ShowProgress(os.Stderr)
-	s, err := workdir.Copy(c, src, folder.Database(), progress)
+	s, err := workdir.Copying{}.Copy(c.Context, src, folder.Database(), progress)
 	done()
 	if err := errors.Join(err, src.Close()); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -24,7 +25,7 @@ func placeFlags(more ...cli.Flag) []cli.Flag {
 
 // requiredPlace returns the place of snapshots, or an error if no flag names one.
 func requiredPlace(c *cli.Context) (backup.Place, error) {
-	p, err := snapshotplace.Default(c)
+	p, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Default()
 	if err == nil && p == nil {
 		err = fmt.Errorf("%s needs a location: give --data-dir, --place or --s3-bucket", c.Command.HelpName)
 	}
@@ -77,7 +78,7 @@ func snapshotDeleteCommand() *cli.Command {
 				return errors.New("limpet snapshot delete needs names of snapshots; see limpet snapshot list")
 			}
 			for _, location := range names {
-				p, name, err := snapshotplace.Locate(c, location)
+				p, name, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Locate(location)
 				if err == nil && p == nil {
 					p, err = requiredPlace(c)
 				}

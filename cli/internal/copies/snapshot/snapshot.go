@@ -90,7 +90,7 @@ func saveCommand() *cli.Command {
 					return saveSnapshot(c, mc, nil, args[0])
 				})
 			}
-			to, err := snapshotplace.Default(c)
+			to, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToSave).Default()
 			if err == nil && to == nil {
 				err = errors.New("limpet snapshot save needs a FILE, or --place, --data-dir or --s3-bucket")
 			}
@@ -112,7 +112,7 @@ type savedSnapshot struct {
 // saveSnapshot takes a snapshot and stores it in a place, or in a file if to is nil.
 func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file string) error {
 	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
-	return source.Use(c.Context, c, func(_ context.Context, member *sourcemember.Member) error {
+	return source.Use(c.Context, c.App.ErrWriter, func(_ context.Context, member *sourcemember.Member) error {
 		d, inFolder := to.(backup.Dir)
 		switch {
 		case to == nil:

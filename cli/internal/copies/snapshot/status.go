@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/internal/shell"
@@ -17,9 +18,9 @@ import (
 
 // showSnapshot checks a snapshot, and prints what it has.
 func showSnapshot(c *cli.Context, args []string) error {
-	err := snapshotplace.WithAny(c, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
+	err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToShow).WithAny(c.Context, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
 		if contents.Etcd {
-			err = snapshotplace.ReadEtcdContents(c, title, contents, d)
+			err = snapshotplace.ReadEtcdContents(c.Context, title, contents, d)
 		} else {
 			contents.Keys, err = d.CountKeys()
 		}

@@ -7,27 +7,24 @@ import (
 	"os"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/backup"
-	"limpet/cli/cmdline"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/internal/plural"
 	"limpet/migrate"
 )
 
 // ReadEtcdContents reads all rows of a snapshot of etcd, and sets the fields of contents that describe its data.
-func ReadEtcdContents(c *cli.Context, title string, contents *backup.Contents, d *backup.Database) error {
-	_, err := readEtcd(c.Context, title, contents, d, migrate.Inspect)
+func ReadEtcdContents(ctx context.Context, title string, contents *backup.Contents, d *backup.Database) error {
+	_, err := readEtcd(ctx, title, contents, d, migrate.Inspect)
 	return err
 }
 
 // withImported makes a temporary database of limpet from a snapshot of etcd, and passes it to do. The same snapshot
 // always gives the same file, so members that are restored from it separately are one cluster.
-func withImported(
-	c *cli.Context, title string, contents *backup.Contents, d *backup.Database, do Func,
+func (f *Finder) withImported(
+	ctx context.Context, title string, contents *backup.Contents, d *backup.Database, do Func,
 ) (err error) {
-	folder, err := workdir.Open(c.String("data-dir"), cmdline.TempDir(c), d.Path)
+	folder, err := workdir.Open(f.opts.DataDir, f.opts.TempDirOrDefault(), d.Path)
 	if err != nil {
 		return err
 	}
@@ -38,14 +35,14 @@ func withImported(
 	convert := func(ctx context.Context, src migrate.Source, progress migrate.Progress) (*migrate.Summary, error) {
 		return migrate.Import(ctx, src, folder.Database(), progress)
 	}
-	summary, err := readEtcd(c.Context, title, contents, d, convert)
+	summary, err := readEtcd(ctx, title, contents, d, convert)
 	if err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is an etcd snapshot: read %s, revision %d\n",
+	_, _ = fmt.Fprintf(f.opts.Err, "limpet: %s is an etcd snapshot: read %s, revision %d\n",
 		title, plural.Count(summary.Keys, "key"), summary.Revision)
 	for _, note := range summary.Notes {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
+		_, _ = fmt.Fprintf(f.opts.Err, "limpet: %s\n", note)
 	}
 	return do(title, contents, &backup.Database{Path: folder.Database()})
 }
@@ -88,11 +85,11 @@ func (e *etcdSnapshotError) Unwrap() []error {
 }
 
 // OpenEtcdFile opens the file for limpet import etcd. If it is compressed, it is unpacked beside folder.
-func OpenEtcdFile(c *cli.Context, file string, folder *workdir.Folder) (migrate.Source, error) {
+func OpenEtcdFile(ctx context.Context, file string, folder *workdir.Folder) (migrate.Source, error) {
 	if packed, err := backup.IsCompressed(file); err != nil || !packed {
 		return migrate.OpenEtcd(file) // it reports what is wrong with the file
 	}
-	contents, d, err := backup.Opening{Title: file, Spool: folder.Parent(), Etcd: true}.Open(c.Context, file)
+	contents, d, err := backup.Opening{Title: file, Spool: folder.Parent(), Etcd: true}.Open(ctx, file)
 	if err == nil && contents.Etcd {
 		src, err := migrate.OpenEtcd(d.Path)
 		if err != nil {

@@ -2,6 +2,7 @@ package snapshotplace
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,11 +11,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/encryption"
@@ -35,10 +35,10 @@ const LatestRule = "latest is the newest snapshot. Of several members or names, 
 
 // WithDatabase finds a snapshot by its name, downloads it if it is in a bucket, checks all of it, and passes it
 // to do. A snapshot of etcd is imported first, so d is always a database of limpet.
-func WithDatabase(c *cli.Context, name string, do Func) error {
-	return WithAny(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
+func (f *Finder) WithDatabase(ctx context.Context, name string, do Func) error {
+	return f.WithAny(ctx, name, func(title string, contents *backup.Contents, d *backup.Database) error {
 		if contents.Etcd {
-			return withImported(c, title, contents, d, do)
+			return f.withImported(ctx, title, contents, d, do)
 		}
 		return do(title, contents, d)
 	})
@@ -48,13 +48,13 @@ func WithDatabase(c *cli.Context, name string, do Func) error {
 type Func func(title string, contents *backup.Contents, d *backup.Database) error
 
 // WithAny does the same as WithDatabase, but passes a snapshot of etcd as it is.
-func WithAny(c *cli.Context, name string, do Func) error {
-	s, err := Find(c, name)
+func (f *Finder) WithAny(ctx context.Context, name string, do Func) error {
+	s, err := f.Find(ctx, name)
 	if err != nil {
 		return err
 	}
-	opening := backup.Opening{Title: s.Title, Spool: cmdline.TempDir(c), Etcd: true}
-	contents, d, err := OpenFile(c, s.File, opening)
+	opening := backup.Opening{Title: s.Title, Spool: f.opts.TempDirOrDefault(), Etcd: true}
+	contents, d, err := OpenFile(ctx, f.opts, s.File, opening)
 	if err != nil {
 		return errors.Join(err, s.RemoveCopy())
 	}
@@ -62,15 +62,15 @@ func WithAny(c *cli.Context, name string, do Func) error {
 }
 
 // OpenFile opens a snapshot with the recovery keys of the command, and shows the progress.
-func OpenFile(c *cli.Context, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
-	keys, err := recoverykey.Read(c)
+func OpenFile(ctx context.Context, opts *copies.Options, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
+	keys, err := recoverykey.ReadFile(ctx, opts.RecoveryKeyFile)
 	if err != nil {
 		return nil, nil, err
 	}
 	progress := printer.NewProgressLine("reading")
 	defer progress.Clear()
 	o.Keys, o.Progress = encryption.RecoveryKeys(keys), progress.Update
-	return o.Open(c.Context, file)
+	return o.Open(ctx, file)
 }
 
 // Found is a snapshot that a command reads.
@@ -81,22 +81,22 @@ type Found struct {
 }
 
 // RemoveCopy removes the file if it was downloaded.
-func (f *Found) RemoveCopy() error {
-	if f.fetched == nil {
+func (s *Found) RemoveCopy() error {
+	if s.fetched == nil {
 		return nil
 	}
-	return f.fetched.Drop()
+	return s.fetched.Drop()
 }
 
 // Find returns the file with this name, or the snapshot with this name in the place that the flags
 // name.
-func Find(c *cli.Context, name string) (*Found, error) {
+func (f *Finder) Find(ctx context.Context, name string) (*Found, error) {
 	info, statErr := os.Stat(name)
 	if statErr == nil && info.Mode().IsRegular() && !backup.IsBucket(name) {
 		return &Found{File: name, Title: name}, nil
 	}
 	given := name
-	from, name, err := Locate(c, name)
+	from, name, err := f.Locate(name)
 	if err != nil {
 		return nil, err
 	}
@@ -110,15 +110,15 @@ func Find(c *cli.Context, name string) (*Found, error) {
 			"--data-dir or --s3-bucket", given)
 	}
 	if name == Latest {
-		if name, err = newestSnapshot(c, from); err != nil {
+		if name, err = f.newestSnapshot(ctx, from); err != nil {
 			return nil, err
 		}
 	}
-	return FindIn(c, from, name)
+	return FindIn(ctx, f.opts, from, name)
 }
 
 // FindIn returns the snapshot with this name in a place.
-func FindIn(c *cli.Context, from backup.Place, name string) (*Found, error) {
+func FindIn(ctx context.Context, opts *copies.Options, from backup.Place, name string) (*Found, error) {
 	if d, ok := from.(backup.Dir); ok {
 		if _, err := os.Stat(d.File(name)); err != nil && !errors.Is(err, os.ErrPermission) {
 			return nil, fmt.Errorf("%w as %s in %s; see limpet snapshot list", backup.ErrNoSnapshot, name, from)
@@ -126,7 +126,7 @@ func FindIn(c *cli.Context, from backup.Place, name string) (*Found, error) {
 		return &Found{File: d.File(name), Title: d.File(name)}, nil
 	}
 	progress := printer.NewProgressLine("downloading")
-	f, err := backup.FetchTo(c.Context, from, name, cmdline.TempDir(c), progress.Update)
+	f, err := backup.FetchTo(ctx, from, name, opts.TempDirOrDefault(), progress.Update)
 	progress.Clear()
 	if err != nil {
 		return nil, err
@@ -136,22 +136,22 @@ func FindIn(c *cli.Context, from backup.Place, name string) (*Found, error) {
 
 // newestSnapshot returns the name of the newest snapshot in a place. If there was a choice, it prints which one
 // it is.
-func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
+func (f *Finder) newestSnapshot(ctx context.Context, from backup.Place) (string, error) {
 	isEmpty := map[string]bool{} // by file
-	s, note, err := backup.NewestBy(c.Context, from, func(file string) (int64, error) {
-		revision, err := RevisionOf(c, file)
+	s, note, err := backup.NewestBy(ctx, from, func(file string) (int64, error) {
+		revision, err := RevisionOf(ctx, f.opts, file)
 		isEmpty[file] = revision == sqlstore.Initial
 		return revision, err
 	})
 	if err != nil {
 		return "", err
 	}
-	if err := checkNoRival(c, from, s.Cluster, isEmpty); err != nil {
+	if err := f.checkNoRival(ctx, from, s.Cluster, isEmpty); err != nil {
 		return "", err
 	}
 
 	if note != "" {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", note)
+		_, _ = fmt.Fprintf(f.opts.Err, "limpet: %s\n", note)
 	}
 	return s.Name, nil
 }
@@ -164,17 +164,17 @@ func newestSnapshot(c *cli.Context, from backup.Place) (string, error) {
 //
 //   - if its snapshots end before those of the chosen one begin, and the member is not in it;
 //   - if it is empty. A new installation takes a snapshot within minutes, maybe before its owner restores the old data.
-func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[string]bool) error {
-	all, err := from.List(c.Context)
-	if err != nil || c.Command.Name == "status" { // which only reads, and prints its choice
+func (f *Finder) checkNoRival(ctx context.Context, from backup.Place, chosen string, isEmpty map[string]bool) error {
+	all, err := from.List(ctx)
+	if err != nil || f.purpose == ToShow {
 		return err
 	}
 
 	installed, _ := backupplace.InstalledConfig() // after an error, no cluster counts as replaced
-	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
+	dataDir := cmp.Or(f.opts.DataDir, installed.DataDir)
 	own, _ := datadir.ReadIdentity(dataDir)
 	isOwnFolder := fileutil.IsSameFile(from.String(), filepath.Join(dataDir, server.SnapshotsName))
-	needsProof := c.Command.Name == restoreName && !isOwnFolder
+	needsProof := f.purpose == ToRestore && !isOwnFolder
 
 	newest := map[string]string{} // by cluster
 	isRival := map[string]bool{}  // by series; its newest snapshot decides
@@ -197,13 +197,14 @@ func checkNoRival(c *cli.Context, from backup.Place, chosen string, isEmpty map[
 
 // RevisionOf checks a snapshot of limpet or etcd, and returns its revision. It uses no recovery key: the error for
 // an encrypted snapshot has the revision.
-func RevisionOf(c *cli.Context, file string) (int64, error) {
-	contents, d, err := backup.Opening{Title: file, Spool: cmdline.TempDir(c), Etcd: true}.Open(c.Context, file)
+func RevisionOf(ctx context.Context, opts *copies.Options, file string) (int64, error) {
+	opening := backup.Opening{Title: file, Spool: opts.TempDirOrDefault(), Etcd: true}
+	contents, d, err := opening.Open(ctx, file)
 	if err != nil {
 		return 0, err
 	}
 	if contents.Etcd {
-		err = ReadEtcdContents(c, file, contents, d)
+		err = ReadEtcdContents(ctx, file, contents, d)
 	}
 	return contents.Revision, errors.Join(err, d.Close())
 }

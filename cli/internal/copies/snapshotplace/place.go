@@ -7,18 +7,14 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/backup"
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/serverflags"
 	"limpet/server"
 )
 
-// openSnapshotPlace opens a folder or s3://bucket/folder.
-func openSnapshotPlace(c *cli.Context, place string) (backup.Place, error) {
+// openPlace opens a folder or s3://bucket/folder.
+func (f *Finder) openPlace(place string) (backup.Place, error) {
 	if !backup.IsBucket(place) {
 		return backup.Dir{Path: place}, backup.CheckPlace(place, backup.S3{})
 	}
@@ -26,7 +22,7 @@ func openSnapshotPlace(c *cli.Context, place string) (backup.Place, error) {
 	if err != nil {
 		return nil, err
 	}
-	keys, err := backupplace.BucketSettings(c, cfg.Snapshots.S3, place)
+	keys, err := f.opts.BucketSettings(cfg.Snapshots.S3, place)
 	if err != nil {
 		return nil, err
 	}
@@ -37,21 +33,21 @@ func openSnapshotPlace(c *cli.Context, place string) (backup.Place, error) {
 }
 
 // openBucketOfFlags opens the bucket of --s3-bucket and --s3-folder.
-func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
-	bucket := c.String("s3-bucket")
+func (f *Finder) openBucketOfFlags() (backup.Place, error) {
+	bucket := f.bucket
 	if backup.IsURL(bucket) {
-		if c.String("s3-folder") != "" {
+		if f.prefix != "" {
 			return nil, errors.New("--s3-folder needs only the name of a bucket in --s3-bucket; " +
 				"or give --place s3://bucket/prefix")
 		}
-		return openSnapshotPlace(c, bucket)
+		return f.openPlace(bucket)
 	}
 	cfg, err := backupplace.InstalledConfig()
 	if err != nil {
 		return nil, err
 	}
 	member := cfg.Snapshots.S3
-	if c.IsSet("s3-access-key") || os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+	if f.opts.S3.HasAccessKey || os.Getenv("AWS_ACCESS_KEY_ID") != "" {
 		// The command has its own keys, so it only needs to know where the store is.
 		member.AccessKey, member.SecretKey, member.SecretKeyFile = "", "", ""
 		member.SessionToken, member.CredentialsFile = "", ""
@@ -59,41 +55,36 @@ func openBucketOfFlags(c *cli.Context) (backup.Place, error) {
 			member = backup.DefaultS3() // the bucket may be in another region
 		}
 	}
-	keys, err := backupplace.BucketSettings(c, member, "s3://"+bucket)
+	keys, err := f.opts.BucketSettings(member, "s3://"+bucket)
 	if err != nil {
 		return nil, err
 	}
 	keys = keys.At("s3://" + bucket)
-	keys.Bucket, keys.Folder = bucket, c.String("s3-folder")
+	keys.Bucket, keys.Folder = bucket, f.prefix
 	return backup.OpenBucket(keys)
 }
 
-// Default returns the folder or bucket of snapshots by flags, variables or the installed member, or nil
-// if none names one. The command line wins over the environment, which may have been made for the service.
-func Default(c *cli.Context) (backup.Place, error) {
-	// For save and restore, --data-dir does not only name the folder of snapshots.
-	isByDataDir := cmdline.IsOnCommandLine(c, "data-dir") && c.Command.Name != saveName && c.Command.Name != restoreName
-	isTyped := isByDataDir || cmdline.IsOnCommandLine(c, "place") || cmdline.IsOnCommandLine(c, "s3-bucket")
-	counts := func(flag string) bool { return c.String(flag) != "" && cmdline.IsOnCommandLine(c, flag) == isTyped }
-	bucket, dir := counts("s3-bucket"), counts("place")
-
+// Default returns the folder or bucket of snapshots by flags, variables or the installed member, or nil if none names
+// one.
+func (f *Finder) Default() (backup.Place, error) {
 	switch {
-	case bucket && dir:
+	case f.usesBucket && f.usesPlace:
 		return nil, errors.New("--place and --s3-bucket cannot be combined; give one")
-	case bucket:
-		return openBucketOfFlags(c)
-	case dir && backup.IsBucket(c.String("dir")) && cmdline.IsOnCommandLine(c, "s3-folder"):
+	case f.usesBucket:
+		return f.openBucketOfFlags()
+	case f.usesPlace && backup.IsBucket(f.place) && f.isPrefixTyped:
 		return nil, errors.New("--place already includes the prefix in the bucket: omit --s3-folder")
-	case dir: // even if the environment has keys for a bucket
-		place, err := openSnapshotPlace(c, c.String("dir"))
-		if err != nil && !backup.IsBucket(c.String("dir")) {
+	case f.usesPlace: // even if the environment has keys for a bucket
+		place, err := f.openPlace(f.place)
+		if err != nil && !backup.IsBucket(f.place) {
 			err = fmt.Errorf("--place: %w", err)
 		}
 		return place, err
-	case c.String("data-dir") != "":
-		return backup.Dir{Path: filepath.Join(c.String("data-dir"), server.SnapshotsName)}, nil
+	case f.opts.DataDir != "":
+		return backup.Dir{Path: filepath.Join(f.opts.DataDir, server.SnapshotsName)}, nil
 	}
-	if _, err := serverflags.S3FromFlags(c); err != nil || c.Command.Name == restoreName {
+
+	if err := f.opts.CheckBucketFlags(); err != nil || f.purpose == ToRestore {
 		return nil, err // restore makes a new data directory, which has no snapshots
 	}
 	m, err := connect.FindInstalledMember()
@@ -105,7 +96,7 @@ func Default(c *cli.Context) (backup.Place, error) {
 
 // Locate returns the place and the name of a snapshot that an argument gives by its location or by its
 // name. The place is nil if neither the argument nor Default names one.
-func Locate(c *cli.Context, argument string) (_ backup.Place, name string, err error) {
+func (f *Finder) Locate(argument string) (_ backup.Place, name string, err error) {
 	place, name := backup.SplitLocation(argument)
 	var p backup.Place
 	switch {
@@ -114,22 +105,9 @@ func Locate(c *cli.Context, argument string) (_ backup.Place, name string, err e
 	case place != "" && name == "":
 		err = errors.New("this is a directory or a bucket: add /NAME or /" + Latest + " to its path")
 	case place != "":
-		p, err = openSnapshotPlace(c, place)
+		p, err = f.openPlace(place)
 	default:
-		p, err = Default(c)
+		p, err = f.Default()
 	}
 	return p, name, err
 }
-
-// Flag returns --place.
-func Flag() cli.Flag {
-	return &cli.StringFlag{Name: "place", Aliases: []string{"dir"},
-		Usage:   "`PLACE` of snapshots: a directory or s3://bucket/prefix (default: in --data-dir, or the member's)",
-		EnvVars: serverflags.EnvVars("snapshot-dir")[:1]}
-}
-
-// The names of the commands that Default treats differently.
-const (
-	saveName    = "save"
-	restoreName = "restore"
-)

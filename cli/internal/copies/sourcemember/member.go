@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
-	"github.com/urfave/cli/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -44,7 +44,7 @@ type Choice struct {
 
 // Use calls do with the first member that is up to date and intact. If there is none, it takes the first with the
 // fewest doubts, and warns. The context for do ends when the connection is lost.
-func (m Choice) Use(ctx context.Context, c *cli.Context, do func(context.Context, *Member) error) error {
+func (m Choice) Use(ctx context.Context, warnings io.Writer, do func(context.Context, *Member) error) error {
 	var found []*Member
 	var errs []error
 	for _, endpoint := range m.Endpoints {
@@ -68,7 +68,7 @@ func (m Choice) Use(ctx context.Context, c *cli.Context, do func(context.Context
 
 	best := slices.MinFunc(found, func(a, b *Member) int { return len(a.doubts) - len(b.doubts) })
 	for _, doubt := range best.doubts {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: the %s is member %s, and %s\n", m.Role, best.Name, doubt)
+		_, _ = fmt.Fprintf(warnings, "warning: the %s is member %s, and %s\n", m.Role, best.Name, doubt)
 	}
 
 	there, stop := m.WhileConnected(ctx, best.Client, "the "+m.Role+", "+best.Endpoint+",")

@@ -17,6 +17,7 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/connect"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/copies/workdir"
@@ -51,7 +52,7 @@ func exportEtcdSnapshot(c *cli.Context, args []string) error {
 		return err
 	}
 	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
-	return source.Use(c.Context, c, func(_ context.Context, member *sourcemember.Member) error {
+	return source.Use(c.Context, c.App.ErrWriter, func(_ context.Context, member *sourcemember.Member) error {
 		progress := printer.NewProgressLine("receiving")
 		taking := backup.Taking{Source: member.SnapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update}
 		t, err := backup.Take(c.Context, taking)
@@ -113,12 +114,12 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
 	snapshot := &snapshotplace.Found{File: from, Title: from}
 	if backup.IsURL(from) {
-		if snapshot, err = snapshotplace.Find(c, from); err != nil {
+		if snapshot, err = snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Find(c.Context, from); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, snapshot.RemoveCopy()) }()
 	}
-	contents, db, err := snapshotplace.OpenFile(c, snapshot.File, backup.Opening{Title: from, Spool: spool, Etcd: true})
+	contents, db, err := snapshotplace.OpenFile(c.Context, copies.ReadOptions(c), snapshot.File, backup.Opening{Title: from, Spool: spool, Etcd: true})
 	if err != nil {
 		return err
 	}

@@ -2,12 +2,10 @@ package workdir
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 
-	"github.com/urfave/cli/v2"
-
-	"limpet/cli/cmdline"
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/internal/member/settings"
@@ -15,27 +13,34 @@ import (
 	"limpet/server"
 )
 
-// Copy builds a database with as much of src as the quota allows. With --dry-run, it only reads.
-func Copy(c *cli.Context, src migrate.Source, file string, progress migrate.Progress) (*migrate.Summary, error) {
-	var quota int64
-	if given, ok := c.Generic("quota-backend-bytes").(*cmdline.Amount); ok { // limpet restore lacks the flag
-		quota = given.Count
-	}
-	if m, _ := connect.FindInstalledMember(); m != nil { // restoringOf warns of an error
+// Copying says how another store is copied into a database.
+type Copying struct {
+	QuotaBytes int64 // 0: the installed member's, or else the default
+	IsDryRun   bool
+}
+
+// Copy builds a database with as much of src as the quota allows. In a dry run, it only reads.
+func (o Copying) Copy(
+	ctx context.Context, src migrate.Source, file string, progress migrate.Progress,
+) (*migrate.Summary, error) {
+	quota := o.QuotaBytes
+	if m, _ := connect.FindInstalledMember(); m != nil { // newmember warns of an error
 		quota = cmp.Or(quota, m.Config.QuotaBytes)
 	}
 	quota = cmp.Or(quota, server.DefaultConfig().QuotaBytes)
-	src, err := migrate.FitQuota(c.Context, src, quota, progress)
+	src, err := migrate.FitQuota(ctx, src, quota, progress)
 	if err != nil {
 		return nil, err
 	}
-	if c.Bool("dry-run") {
-		return migrate.Inspect(c.Context, src, progress)
+
+	if o.IsDryRun {
+		return migrate.Inspect(ctx, src, progress)
 	}
-	s, err := migrate.Import(c.Context, src, file, progress)
+	s, err := migrate.Import(ctx, src, file, progress)
 	if err != nil {
 		return nil, err
 	}
+
 	info, err := os.Stat(file)
 	if err == nil && quota > 0 && info.Size() > settings.NearlyFull(quota) {
 		s.Notes = append(s.Notes, fmt.Sprintf("the database size is %s, "+
