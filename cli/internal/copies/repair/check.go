@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -53,14 +54,15 @@ func CheckCommand() *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			cfg, err := copies.ReadOptions(c).MemberConfig()
+			opts := copies.ReadOptions(c)
+			cfg, err := opts.MemberConfig()
 			if err != nil {
 				return err
 			}
 			if c.Bool("salvage") {
-				err = salvage(c, cfg)
+				err = runSalvage(c, opts, cfg)
 			} else {
-				err = checkMember(c, cfg)
+				err = checkMember(c.Context, opts, cfg)
 			}
 			if errors.Is(err, os.ErrPermission) && os.Geteuid() != 0 {
 				return fmt.Errorf("%w; run the command with sudo", err)
@@ -90,14 +92,14 @@ func (p *fileProgress) clear() {
 	}
 }
 
-func checkMember(c *cli.Context, cfg server.Config) error {
+func checkMember(ctx context.Context, opts *copies.Options, cfg server.Config) error {
 	progress := new(fileProgress)
-	checked, err := server.Check(c.Context, cfg, server.Checking{Progress: progress.update})
+	checked, err := server.Check(ctx, cfg, server.Checking{Progress: progress.update})
 	progress.clear()
 	if err != nil {
 		return err
 	}
-	err = program.PrintWith(c, checked, printChecked)
+	err = program.PrintTo(opts.Dialog, checked, printChecked)
 	if err == nil && len(checked.Findings) > 0 {
 		return cmdline.ExitCode(exitDamaged)
 	}

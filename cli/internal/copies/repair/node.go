@@ -1,26 +1,27 @@
 package repair
 
 import (
-	"github.com/urfave/cli/v2"
+	"context"
 
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/program"
 	"limpet/internal/fileutil"
 )
 
 // findNodeToRepair returns the installed member if limpet recover or limpet check --salvage is to stop and start it.
 // It returns nil for a script that has stopped the service and gives --data-dir: that script starts it, too.
-func findNodeToRepair(c *cli.Context) *change.Node {
+func findNodeToRepair(ctx context.Context, opts *copies.Options) *change.Node {
 	node, _ := change.FindNode() // the command can do with --data-dir
 	if node == nil || node.Service == nil || !program.IsRoot() {
 		return nil
 	}
-	if !c.IsSet("data-dir") {
+	if !opts.HasDataDir {
 		return node
 	}
 
-	isOwn := fileutil.IsSameFile(node.Config.DataDir, c.String("data-dir"))
-	if isOwn && node.Service.IsRunning(c.Context) {
+	isOwn := fileutil.IsSameFile(node.Config.DataDir, opts.DataDir)
+	if isOwn && node.Service.IsRunning(ctx) {
 		return node
 	}
 	return nil

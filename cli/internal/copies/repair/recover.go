@@ -14,6 +14,7 @@ import (
 
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/logging"
 	"limpet/cli/internal/program"
@@ -40,7 +41,8 @@ func RecoverCommand(version string) *cli.Command {
 			newmember.ServerFlag("data-dir", "data directory of a stopped member (default: the installed member's)"),
 			newmember.ServerFlag("token", "the cluster's secret"),
 			newmember.ServerFlag("token-file", "file that holds the token"),
-			newmember.ServerFlag("peer-cert-file", "certificate of this member, if members have their own certificates"),
+			newmember.ServerFlag("peer-cert-file",
+				"certificate of this member, if members have their own certificates"),
 			newmember.ServerFlag("peer-key-file", "key of --peer-cert-file"),
 			newmember.ServerFlag("peer-trusted-ca-file", "PEM file with the CA certificates that verify the members"),
 			&cli.BoolFlag{Name: "peer-auto-tls", Usage: "members were started with --peer-auto-tls, and have no token", EnvVars: serverflags.EnvVars("peer-auto-tls")},
@@ -50,71 +52,100 @@ func RecoverCommand(version string) *cli.Command {
 			printer.OutputFlag(),
 		},
 		Action: func(c *cli.Context) error {
-			node := findNodeToRepair(c)
+			opts := readRecoverOptions(c, version)
+			node := findNodeToRepair(c.Context, opts.Options)
 			if node == nil {
-				return recoverDirectory(c, version)
+				return recoverDirectory(c.Context, opts)
 			}
-			return node.Run(c, func() error { return recoverNode(c, node, version) })
+			return node.Run(c, func() error { return recoverNode(c.Context, opts, node) })
 		},
 	}
 }
 
+// recoverOptions has the flags of limpet recover.
+type recoverOptions struct {
+	*copies.Options
+	version string
+
+	token, tokenFile                      string
+	peerCertFile, peerKeyFile, peerCAFile string
+	peerAutoTLS                           bool
+
+	isDryRun, recoversHere, isConfirmed bool
+}
+
+func readRecoverOptions(c *cli.Context, version string) recoverOptions {
+	return recoverOptions{
+		Options:      copies.ReadOptions(c),
+		version:      version,
+		token:        c.String("token"),
+		tokenFile:    c.String("token-file"),
+		peerCertFile: c.String("peer-cert-file"),
+		peerKeyFile:  c.String("peer-key-file"),
+		peerCAFile:   c.String("peer-trusted-ca-file"),
+		peerAutoTLS:  c.Bool("peer-auto-tls"),
+		isDryRun:     c.Bool("dry-run"),
+		recoversHere: c.Bool("here"),
+		isConfirmed:  c.Bool("yes-i-lost-quorum"),
+	}
+}
+
 // recoverDirectory is the job for a member that the user stops and starts.
-func recoverDirectory(c *cli.Context, version string) error {
-	if !c.IsSet("data-dir") {
+func recoverDirectory(ctx context.Context, opts recoverOptions) error {
+	if !opts.HasDataDir {
 		return cmdline.NewUsageError(errors.New("limpet recover needs --data-dir, or sudo on an installed node"))
 	}
 
-	cfg := recoverConfig(c, &server.Config{}, version)
-	done, err := recoverMember(c, cfg, "")
+	cfg := recoverConfig(opts, &server.Config{})
+	done, err := recoverMember(ctx, opts, cfg, "")
 	if done == nil {
 		return err
 	}
-	return errors.Join(err, done.printForStopped(program.TextWriter(c)))
+	return errors.Join(err, done.printForStopped(opts.TextWriter()))
 }
 
 // recoverNode is the job for the installed member.
-func recoverNode(c *cli.Context, node *change.Node, version string) error {
-	if node.MembersWithLeader(c.Context) > 0 {
+func recoverNode(ctx context.Context, opts recoverOptions, node *change.Node) error {
+	if node.MembersWithLeader(ctx) > 0 {
 		return errors.New("this member has a leader, so the cluster has a quorum, and needs no recovery. " +
 			"To replace a lost node, see limpet help failed-node")
 	}
 
-	resume, err := node.StopForRepair(c.Context, c.App.ErrWriter)
+	resume, err := node.StopForRepair(ctx, opts.Err)
 	if err != nil {
 		return err
 	}
 
-	done, err := recoverMember(c, recoverConfig(c, &node.Config, version), restartsText)
+	done, err := recoverMember(ctx, opts, recoverConfig(opts, &node.Config), restartsText)
 	if done == nil {
 		return errors.Join(err, resume())
 	}
-	w := program.TextWriter(c)
+	w := opts.TextWriter()
 	if err != nil || done.lacksChanges { // the user must decide about the warning
 		return errors.Join(err, done.printForStopped(w))
 	}
 
 	_, _ = fmt.Fprintln(w, done.text)
-	if err := node.StartRepaired(c.Context, c.App.ErrWriter); err != nil {
+	if err := node.StartRepaired(ctx, opts.Err); err != nil {
 		return err
 	}
 	return done.printNextSteps(w, node.Config.K3s)
 }
 
 // recoverConfig returns what a recovery needs to call the other members: the flags, or else the settings of member.
-func recoverConfig(c *cli.Context, member *server.Config, version string) server.Config {
+func recoverConfig(opts recoverOptions, member *server.Config) server.Config {
 	cfg := server.DefaultConfig()
-	cfg.Version = version
-	cfg.DataDir = cmp.Or(c.String("data-dir"), member.DataDir)
-	cfg.Token, cfg.TokenFile = c.String("token"), c.String("token-file")
+	cfg.Version = opts.version
+	cfg.DataDir = cmp.Or(opts.DataDir, member.DataDir)
+	cfg.Token, cfg.TokenFile = opts.token, opts.tokenFile
 	if _, err := server.StoredToken(cfg.DataDir); err != nil && cfg.Token+cfg.TokenFile == "" {
 		cfg.Token, cfg.TokenFile = member.Token, member.TokenFile
 	}
 
-	cfg.PeerTLS.Cert = cmp.Or(c.String("peer-cert-file"), member.PeerTLS.Cert)
-	cfg.PeerTLS.Key = cmp.Or(c.String("peer-key-file"), member.PeerTLS.Key)
-	cfg.PeerTLS.TrustedCA = cmp.Or(c.String("peer-trusted-ca-file"), member.PeerTLS.TrustedCA)
-	cfg.PeerAutoTLS = c.Bool("peer-auto-tls") || member.PeerAutoTLS
+	cfg.PeerTLS.Cert = cmp.Or(opts.peerCertFile, member.PeerTLS.Cert)
+	cfg.PeerTLS.Key = cmp.Or(opts.peerKeyFile, member.PeerTLS.Key)
+	cfg.PeerTLS.TrustedCA = cmp.Or(opts.peerCAFile, member.PeerTLS.TrustedCA)
+	cfg.PeerAutoTLS = opts.peerAutoTLS || member.PeerAutoTLS
 	return cfg
 }
 
@@ -128,7 +159,9 @@ type recovered struct {
 
 // recoverMember compares the stopped member with the others, asks, and recovers it. The result is nil unless the
 // member is recovered. effects is a part of the question, in whole lines.
-func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recovered, err error) {
+func recoverMember(
+	ctx context.Context, opts recoverOptions, cfg server.Config, effects string,
+) (_ *recovered, err error) {
 	log, err := logging.Open("error", "text", "stderr")
 	if err != nil {
 		return nil, err
@@ -140,33 +173,33 @@ func recoverMember(c *cli.Context, cfg server.Config, effects string) (_ *recove
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 
-	survey, err := r.Survey(c.Context)
-	if err := cmp.Or(err, context.Cause(c.Context)); err != nil { // after a signal, no member has answered
+	survey, err := r.Survey(ctx)
+	if err := cmp.Or(err, context.Cause(ctx)); err != nil { // after a signal, no member has answered
 		return nil, err
 	}
-	if err := program.PrintWith(c, survey, printSurvey); err != nil {
+	if err := program.PrintTo(opts.Dialog, survey, printSurvey); err != nil {
 		return nil, err
 	}
-	if err := checkQuorumIsLost(survey, r.Unfinished()); err != nil || c.Bool("dry-run") {
+	if err := checkQuorumIsLost(survey, r.Unfinished()); err != nil || opts.isDryRun {
 		return nil, err
 	}
-	if best := survey.Best(); !best.Here && !c.Bool("here") {
+	if best := survey.Best(); !best.Here && !opts.recoversHere {
 		return nil, fmt.Errorf("member %s, %s, has newer data than this one: recover that member, "+
 			"or give --here to discard that member's newer writes", best.ID, best.Name)
 	}
 
 	_, noToken := server.StoredToken(cfg.DataDir)
 	done := &recovered{survey: survey, hasToken: noToken == nil || cfg.Token+cfg.TokenFile != ""}
-	if !c.Bool("yes-i-lost-quorum") && !program.DialogOf(c).Agrees(c.Context, recoverQuestion(done.hasToken, effects)) {
+	if !opts.isConfirmed && !opts.Agrees(ctx, recoverQuestion(done.hasToken, effects)) {
 		return nil, errors.New("nothing was changed")
 	}
 
-	r.Earlier.Members = newmember.InstalledMembers(c.App.ErrWriter)
+	r.Earlier.Members = newmember.InstalledMembers(opts.Err)
 	id, rev, err := r.Run()
 	if err != nil {
 		return nil, err
 	}
-	newmember.PrintNotes(program.TextWriter(c), r.Notes, r.Warnings)
+	newmember.PrintNotes(opts.TextWriter(), r.Notes, r.Warnings)
 	done.text = fmt.Sprintf("this member is now the only one of cluster %s, at revision %d", id, rev)
 	done.lacksChanges = r.LacksChanges
 	return done, nil

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,8 +14,8 @@ import (
 
 	"limpet/archive"
 	"limpet/cli/internal/change"
+	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/newmember"
-	"limpet/cli/internal/program"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
 	"limpet/internal/finding"
@@ -24,37 +25,38 @@ import (
 
 var errCannotAsk = errors.New("a script gives no answer")
 
-// salvage chooses the job. A script that has stopped the service, or gives no answer, keeps the control of the service.
-func salvage(c *cli.Context, cfg server.Config) error {
-	keys, err := recoverykey.Read(c)
+// runSalvage is the action of --salvage, and chooses the job. A script that has stopped the service, or gives no
+// answer, keeps the control of the service.
+func runSalvage(c *cli.Context, opts *copies.Options, cfg server.Config) error {
+	keys, err := recoverykey.ReadFile(c.Context, opts.RecoveryKeyFile)
 	if err != nil {
 		return err
 	}
 
-	node := findNodeToRepair(c)
+	node := findNodeToRepair(c.Context, opts)
 	if node != nil && (printer.IsTerminal(os.Stdin) || node.Service.IsRunning(c.Context)) {
 		outer := c.Context // Run replaces it
-		err := node.Run(c, func() error { return salvageNode(c, node, keys) })
+		err := node.Run(c, func() error { return salvageNode(c.Context, opts, node, keys) })
 		if !errors.Is(err, errCannotAsk) {
 			return err
 		}
 		c.Context = outer
 	}
-	salvaged, err := salvageMember(c, cfg, keys)
+	salvaged, err := salvageMember(c.Context, opts, cfg, keys)
 	if err != nil {
 		return err
 	}
-	return printSalvaged(c, salvaged, false)
+	return printSalvaged(opts, salvaged, false)
 }
 
 // salvageNode is the job for the installed member. It asks again only if the salvage seems to be a mistake.
-func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) error {
-	if node.MembersWithLeader(c.Context) > 1 {
+func salvageNode(ctx context.Context, opts *copies.Options, node *change.Node, keys archive.RecoveryKeys) error {
+	if node.MembersWithLeader(ctx) > 1 {
 		return errors.New("this member has a leader, and needs no salvage: it repairs itself from the other members")
 	}
 	const question = "This stops limpet, and rebuilds the member from its intact data. Its old files are kept.\n" +
 		restartsText + "Type yes to continue: "
-	agrees, hasNoInput := program.DialogOf(c).Ask(c.Context, question)
+	agrees, hasNoInput := opts.Ask(ctx, question)
 	if hasNoInput && !printer.IsTerminal(os.Stdin) {
 		return errCannotAsk
 	}
@@ -62,50 +64,52 @@ func salvageNode(c *cli.Context, node *change.Node, keys archive.RecoveryKeys) e
 		return errors.New("nothing was changed")
 	}
 
-	resume, err := node.StopForRepair(c.Context, c.App.ErrWriter)
+	resume, err := node.StopForRepair(ctx, opts.Err)
 	if err != nil {
 		return err
 	}
-	salvaged, err := salvageMember(c, node.Config, keys)
+	salvaged, err := salvageMember(ctx, opts, node.Config, keys)
 	if err != nil {
 		return errors.Join(err, resume())
 	}
-	err = printSalvaged(c, salvaged, true) // the losses matter even if the start fails
+	err = printSalvaged(opts, salvaged, true) // the losses matter even if the start fails
 	if !salvaged.Changed {
 		return errors.Join(err, resume())
 	}
-	return errors.Join(err, node.StartRepaired(c.Context, c.App.ErrWriter))
+	return errors.Join(err, node.StartRepaired(ctx, opts.Err))
 }
 
 // salvageMember begins again if the user types a recovery key in place of accepting a loss.
-func salvageMember(c *cli.Context, cfg server.Config, keys archive.RecoveryKeys) (server.Salvaged, error) {
+func salvageMember(
+	ctx context.Context, opts *copies.Options, cfg server.Config, keys archive.RecoveryKeys,
+) (server.Salvaged, error) {
 	cfg.Backup.Place = cmp.Or(cfg.Backup.Place, os.Getenv("LIMPET_BACKUP"))
 	progress := new(fileProgress)
 	defer progress.clear()
 
 	var typed archive.RecoveryKeys
 	var typingErr error
-	salvaged, err := server.Salvage(c.Context, cfg, server.Salvaging{
+	salvaged, err := server.Salvage(ctx, cfg, server.Salvaging{
 		Checking: server.Checking{Progress: progress.update}, Keys: keys,
 		Confirm: func(warning string) bool {
 			progress.clear()
-			_, _ = fmt.Fprintln(c.App.ErrWriter, warning)
+			_, _ = fmt.Fprintln(opts.Err, warning)
 			if strings.Contains(warning, finding.NeedsKey) {
-				typed, typingErr = recoverykey.AskForMissing(c.Context)
+				typed, typingErr = recoverykey.AskForMissing(ctx)
 			}
-			return typed == nil && typingErr == nil && program.DialogOf(c).Agrees(c.Context, "Type yes to salvage it anyway:\n")
+			return typed == nil && typingErr == nil && opts.Agrees(ctx, "Type yes to salvage it anyway:\n")
 		},
 	}, slog.New(slog.DiscardHandler))
 	if typed != nil {
-		return salvageMember(c, cfg, append(keys, typed...))
+		return salvageMember(ctx, opts, cfg, append(keys, typed...))
 	}
 	return salvaged, cmp.Or(typingErr, err)
 }
 
 // printSalvaged prints the result. startsMember is set if the command goes on to do that.
-func printSalvaged(c *cli.Context, s server.Salvaged, startsMember bool) error {
-	w := c.App.Writer
-	if c.String("output") == "json" {
+func printSalvaged(opts *copies.Options, s server.Salvaged, startsMember bool) error {
+	w := opts.Out
+	if opts.IsJSON {
 		return printer.JSON(w, s)
 	}
 
