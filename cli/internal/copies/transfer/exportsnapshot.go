@@ -9,19 +9,14 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/urfave/cli/v2"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"limpet/backup"
-	"limpet/cli/cmdline"
-	"limpet/cli/connect"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/copies/sourcemember"
 	"limpet/cli/internal/copies/workdir"
-	"limpet/cli/internal/program"
 	"limpet/cli/internal/setup"
 	"limpet/cli/printer"
 	"limpet/internal/fileutil"
@@ -38,29 +33,29 @@ type exportResult struct {
 }
 
 // exportEtcdSnapshot writes a snapshot for etcd, from a running member or from a snapshot of limpet.
-func exportEtcdSnapshot(c *cli.Context, args []string) error {
-	file, err := checkSnapshotFile(c, args)
+func exportEtcdSnapshot(ctx context.Context, opts exportOptions, args []string) error {
+	file, err := checkSnapshotFile(opts, args)
 	if err != nil {
 		return err
 	}
-	spool := cmp.Or(c.String("temp-dir"), filepath.Dir(file))
-	if from := c.String("snapshot"); from != "" {
-		return exportFromSnapshot(c, from, spool, file)
+	spool := cmp.Or(opts.TempDir, filepath.Dir(file))
+	if from := opts.snapshot; from != "" {
+		return exportFromSnapshot(ctx, opts, from, spool, file)
 	}
-	mc, err := connect.NewClient(c)
+	mc, err := opts.Connect(ctx)
 	if err != nil {
 		return err
 	}
 	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
-	return source.Use(c.Context, c.App.ErrWriter, func(_ context.Context, member *sourcemember.Member) error {
+	return source.Use(ctx, opts.Err, func(_ context.Context, member *sourcemember.Member) error {
 		progress := printer.NewProgressLine("receiving")
 		taking := backup.Taking{Source: member.SnapshotSource(mc.Timeout), Spool: spool, Progress: progress.Update}
-		t, err := backup.Take(c.Context, taking)
+		t, err := backup.Take(ctx, taking)
 		progress.Clear()
 		if err != nil {
 			return mc.Explain(member.Endpoint, explainSnapshotError(err))
 		}
-		return errors.Join(writeEtcdSnapshot(c, t.Path(), t.Contents, file), t.Drop())
+		return errors.Join(writeEtcdSnapshot(ctx, opts, t.Path(), t.Contents, file), t.Drop())
 	})
 }
 
@@ -74,16 +69,18 @@ func explainSnapshotError(err error) error {
 
 // checkSnapshotFile returns the name of the file to write. It refuses all mistakes that can be found without
 // reading the source.
-func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
-	if c.String("out") != "" && c.Args().Present() {
+func checkSnapshotFile(opts exportOptions, args []string) (string, error) {
+	if opts.out != "" && len(opts.args) > 0 {
 		return "", errors.New("--out and FILE are both given; give one")
 	}
-	for _, name := range []string{"to", "prefix"} {
-		if c.String(name) != "" {
-			return "", fmt.Errorf("a snapshot has all keys, and is written to FILE: omit either --%s or --format", name)
-		}
+	const omitText = "a snapshot has all keys, and is written to FILE: omit either --%s or --format"
+	if opts.to != "" {
+		return "", fmt.Errorf(omitText, "to")
 	}
-	if c.String("snapshot") != "" && cmdline.IsOnCommandLine(c, "endpoints") {
+	if opts.prefix != "" {
+		return "", fmt.Errorf(omitText, "prefix")
+	}
+	if opts.snapshot != "" && opts.hasTypedEndpoints {
 		return "", errors.New("--snapshot and --endpoints both name a source; give one")
 	}
 	if len(args) != 1 {
@@ -102,24 +99,26 @@ func checkSnapshotFile(c *cli.Context, args []string) (string, error) {
 	if err := backup.CheckFile(file); err != nil {
 		return "", err
 	}
-	if err := setup.CheckWritable(file, c.Bool("force")); err != nil {
+	if err := setup.CheckWritable(file, opts.force); err != nil {
 		return "", err
 	}
-	if fileutil.IsSameFile(file, c.String("snapshot")) {
+	if fileutil.IsSameFile(file, opts.snapshot) {
 		return "", fmt.Errorf("%s is also the snapshot to read: give another FILE", file)
 	}
 	return file, nil
 }
 
-func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
+func exportFromSnapshot(ctx context.Context, opts exportOptions, from, spool, file string) (err error) {
 	snapshot := &snapshotplace.Found{File: from, Title: from}
 	if backup.IsURL(from) {
-		if snapshot, err = snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Find(c.Context, from); err != nil {
+		if snapshot, err = opts.snapshots.Find(ctx, from); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, snapshot.RemoveCopy()) }()
 	}
-	contents, db, err := snapshotplace.OpenFile(c.Context, copies.ReadOptions(c), snapshot.File, backup.Opening{Title: from, Spool: spool, Etcd: true})
+
+	opening := backup.Opening{Title: from, Spool: spool, Etcd: true}
+	contents, db, err := snapshotplace.OpenFile(ctx, opts.Options, snapshot.File, opening)
 	if err != nil {
 		return err
 	}
@@ -131,17 +130,19 @@ func exportFromSnapshot(c *cli.Context, from, spool, file string) (err error) {
 		return errors.Join(fmt.Errorf("%s has no hash, so it cannot be checked: "+
 			"give a file from limpet snapshot save, or start the member and export from it", from), db.Close())
 	}
-	return errors.Join(writeEtcdSnapshot(c, db.Path, contents, file), db.Close())
+	return errors.Join(writeEtcdSnapshot(ctx, opts, db.Path, contents, file), db.Close())
 }
 
 // writeEtcdSnapshot converts a database of limpet into a snapshot for etcd, and prints a summary.
-func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Contents, file string) error {
+func writeEtcdSnapshot(
+	ctx context.Context, opts exportOptions, database string, contents *backup.Contents, file string,
+) error {
 	draft, err := backup.NewDraft(filepath.Dir(file), contents.Bytes)
 	if err != nil {
 		return err
 	}
 	progress, done := workdir.ShowProgress(os.Stderr)
-	made, err := migrate.WriteEtcd(c.Context, database, draft.File(), progress)
+	made, err := migrate.WriteEtcd(ctx, database, draft.File(), progress)
 	done()
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
@@ -153,10 +154,10 @@ func writeEtcdSnapshot(c *cli.Context, database string, contents *backup.Content
 	if err != nil {
 		return errors.Join(err, draft.Drop())
 	}
-	if err := draft.Keep(file, c.Bool("force")); err != nil {
+	if err := draft.Keep(file, opts.force); err != nil {
 		return err
 	}
-	return program.PrintResult(c, exportResult{file, made}, "%s is a snapshot for etcd, %s: %s"+
+	return opts.PrintResult(exportResult{file, made}, "%s is a snapshot for etcd, %s: %s"+
 		"both sides were compared and are the same: SHA-256 %s\n"+
 		"To make a data directory for etcd, run: etcdutl snapshot restore %[1]s --data-dir DIR\n",
 		file, printer.SizeText(made.Bytes), summaryText(made.Summary), made.Hash)
