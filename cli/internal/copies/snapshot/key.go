@@ -2,11 +2,11 @@ package snapshot
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
-	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
 	"limpet/internal/encryption"
 )
@@ -23,16 +23,16 @@ func publicKeyFlag() cli.Flag {
 
 // keyForSave returns the key with which limpet snapshot save encrypts, which may be none. to is nil for a FILE.
 // folder is the folder of the snapshot, unless to is a bucket.
-func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder string) (encryption.PublicKey, error) {
-	if cmdline.IsOnCommandLine(c, publicKeyName) {
-		return encryption.ParsePublicKey(c.String(publicKeyName))
+func keyForSave(opts saveOptions, membersKey string, to backup.Place, folder string) (encryption.PublicKey, error) {
+	if opts.hasTypedKey {
+		return encryption.ParsePublicKey(opts.publicKey)
 	}
-	key, err := encryption.ParsePublicKey(cmp.Or(c.String(publicKeyName), membersKey))
+	key, err := encryption.ParsePublicKey(cmp.Or(opts.publicKey, membersKey))
 	if !key.Given() {
 		return key, err
 	}
 	installed, _ := backupplace.InstalledConfig() // without a data directory, the snapshot is encrypted
-	dataDir := cmp.Or(c.String("data-dir"), installed.DataDir)
+	dataDir := cmp.Or(opts.DataDir, installed.DataDir)
 	_, inFolder := to.(backup.Dir)
 	fileStays := to == nil && backup.IsOnSameDisk(folder, dataDir)
 	folderStays := inFolder && backup.IsInDataDir(folder, dataDir)
@@ -44,17 +44,19 @@ func keyForSave(c *cli.Context, membersKey string, to backup.Place, folder strin
 
 // takeEncrypted does the same as backup.Take. With a key, the result is encrypted, and the snapshot in clear is
 // only in the folder for temporary files.
-func takeEncrypted(c *cli.Context, taking backup.Taking, key encryption.PublicKey) (*backup.Taken, error) {
+func takeEncrypted(
+	ctx context.Context, opts saveOptions, taking backup.Taking, key encryption.PublicKey,
+) (*backup.Taken, error) {
 	if !key.Given() {
-		return backup.Take(c.Context, taking)
+		return backup.Take(ctx, taking)
 	}
 	folder := taking.Spool
-	taking.Spool = cmdline.TempDir(c)
-	t, err := backup.Take(c.Context, taking)
+	taking.Spool = opts.TempDirOrDefault()
+	t, err := backup.Take(ctx, taking)
 	if err != nil {
 		return nil, err
 	}
-	return t, t.Encrypt(c.Context, key, folder)
+	return t, t.Encrypt(ctx, key, folder)
 }
 
 // encryptedText returns what follows the size of an encrypted snapshot.

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +13,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/cli/serverflags"
@@ -24,10 +24,10 @@ func placeFlags(more ...cli.Flag) []cli.Flag {
 }
 
 // requiredPlace returns the place of snapshots, or an error if no flag names one.
-func requiredPlace(c *cli.Context) (backup.Place, error) {
-	p, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Default()
+func requiredPlace(opts options) (backup.Place, error) {
+	p, err := opts.snapshots.Default()
 	if err == nil && p == nil {
-		err = fmt.Errorf("%s needs a location: give --data-dir, --place or --s3-bucket", c.Command.HelpName)
+		err = fmt.Errorf("%s needs a location: give --data-dir, --place or --s3-bucket", opts.Command)
 	}
 	return p, err
 }
@@ -37,7 +37,8 @@ func snapshotListCommand() *cli.Command {
 		Name: "list", Aliases: []string{"ls"}, Usage: "show the snapshots in a directory or bucket, newest last",
 		Flags: placeFlags(printer.OutputFlag()),
 		Action: func(c *cli.Context) error {
-			p, err := requiredPlace(c)
+			opts := readOptions(c, snapshotplace.ToUse)
+			p, err := requiredPlace(opts)
 			if err != nil {
 				return err
 			}
@@ -50,14 +51,14 @@ func snapshotListCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			if c.String("output") == "json" {
-				return printer.JSON(c.App.Writer, append([]backup.Snapshot{}, all...)) // never null
+			if opts.IsJSON {
+				return printer.JSON(opts.Out, append([]backup.Snapshot{}, all...)) // never null
 			}
 			if len(all) == 0 {
-				_, err := fmt.Fprintf(c.App.Writer, "no snapshots in %s\n", p)
+				_, err := fmt.Fprintf(opts.Out, "no snapshots in %s\n", p)
 				return err
 			}
-			tw := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
+			tw := tabwriter.NewWriter(opts.Out, 0, 0, 2, ' ', 0)
 			_, _ = fmt.Fprintln(tw, "NAME\tSIZE\tCREATED\tLOCATION")
 			for _, s := range all {
 				_, _ = fmt.Fprintf(tw, "%s\t%s\t%s\t%s\n", s.Name, printer.SizeText(s.Bytes), s.Created.Local().Format(time.RFC3339), s.Location)
@@ -73,14 +74,15 @@ func snapshotDeleteCommand() *cli.Command {
 		Description: "Give the names or the locations that limpet snapshot list prints.",
 		Flags:       placeFlags(),
 		Action: func(c *cli.Context) error {
+			opts := readOptions(c, snapshotplace.ToUse)
 			names := c.Args().Slice()
 			if len(names) == 0 {
 				return errors.New("limpet snapshot delete needs names of snapshots; see limpet snapshot list")
 			}
 			for _, location := range names {
-				p, name, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToUse).Locate(location)
+				p, name, err := opts.snapshots.Locate(location)
 				if err == nil && p == nil {
-					p, err = requiredPlace(c)
+					p, err = requiredPlace(opts)
 				}
 				if err != nil {
 					return err
@@ -88,7 +90,7 @@ func snapshotDeleteCommand() *cli.Command {
 				if err := p.Delete(c.Context, name); err != nil {
 					return err
 				}
-				if _, err := fmt.Fprintf(c.App.Writer, "removed %s from %s\n", name, p); err != nil {
+				if _, err := fmt.Fprintf(opts.Out, "removed %s from %s\n", name, p); err != nil {
 					return err
 				}
 			}
@@ -108,34 +110,37 @@ func snapshotPruneCommand() *cli.Command {
 			nameFlag("prune only snapshots that were taken with this --snapshot-name"),
 			&cli.Int64Flag{Name: "snapshot-retention", Usage: "how many snapshots to keep for each member",
 				Value: 5, EnvVars: serverflags.EnvVars("snapshot-retention")[:1]}),
-		Action: prune,
+		Action: func(c *cli.Context) error {
+			return prune(c.Context, readOptions(c, snapshotplace.ToUse), int(c.Int64("snapshot-retention")))
+		},
 	}
 }
 
-func prune(c *cli.Context) error {
-	p, err := requiredPlace(c)
+func prune(ctx context.Context, opts options, retention int) error {
+	p, err := requiredPlace(opts)
 	if err != nil {
 		return err
 	}
-	if err := backup.CheckName(c.String("snapshot-name")); err != nil {
+	if err := backup.CheckName(opts.name); err != nil {
 		return fmt.Errorf("--snapshot-name: %w", err)
 	}
-	all, err := p.List(c.Context)
+	all, err := p.List(ctx)
 	if err != nil {
 		return err
 	}
 	gone := 0
-	mine, unclear := backup.SeriesOf(all, c.String("snapshot-name"))
+	mine, unclear := backup.SeriesOf(all, opts.name)
 	for _, series := range unclear {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: keeping %s-…, which may have another --snapshot-name; limpet snapshot delete removes them\n", series)
+		_, _ = fmt.Fprintf(opts.Err, "limpet: keeping %s-…, which may have another --snapshot-name; "+
+			"limpet snapshot delete removes them\n", series)
 	}
 	for _, series := range mine {
-		removed, damaged, err := backup.Prune(c.Context, p, series, int(c.Int64("snapshot-retention")))
+		removed, damaged, err := backup.Prune(ctx, p, series, retention)
 		for _, s := range removed {
-			_, _ = fmt.Fprintf(c.App.Writer, "removed %s\n", s.Location)
+			_, _ = fmt.Fprintf(opts.Out, "removed %s\n", s.Location)
 		}
 		for _, s := range damaged {
-			_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s is damaged, and is not counted\n", s.Location)
+			_, _ = fmt.Fprintf(opts.Err, "limpet: %s is damaged, and is not counted\n", s.Location)
 		}
 		if err != nil {
 			return err
@@ -143,7 +148,7 @@ func prune(c *cli.Context) error {
 		gone += len(removed)
 	}
 	if gone == 0 {
-		_, err = fmt.Fprintf(c.App.Writer, "nothing to remove from %s\n", p)
+		_, err = fmt.Fprintf(opts.Out, "nothing to remove from %s\n", p)
 	}
 	return err
 }

@@ -32,7 +32,8 @@ func Command(version string) *cli.Command {
 			"is the database, followed by its hash; etcd cannot read it. It has all keys, users and leases,\n" +
 			"but not the token. Keep the token elsewhere, and keep snapshots where only you can read them.",
 		Subcommands: cmdline.AllCancelOnSignal(
-			saveCommand(), snapshotStatusCommand(), restore.SnapshotCommand(version), snapshotListCommand(), snapshotDeleteCommand(), snapshotPruneCommand(),
+			saveCommand(), snapshotStatusCommand(), restore.SnapshotCommand(version),
+			snapshotListCommand(), snapshotDeleteCommand(), snapshotPruneCommand(),
 		),
 	}
 }
@@ -45,8 +46,8 @@ func nameFlag(usage string) cli.Flag {
 }
 
 func saveCommand() *cli.Command {
-	flags := append(connect.ClientFlags(10*time.Second), snapshotplace.Flag(), nameFlag("prefix of the snapshot's name in a "+
-		"directory or bucket"),
+	flags := append(connect.ClientFlags(10*time.Second), snapshotplace.Flag(),
+		nameFlag("prefix of the snapshot's name in a directory or bucket"),
 		&cli.BoolFlag{Name: "compress", Usage: "compress the snapshot with zstd, if that saves space"},
 		cmdline.TempFlag(), publicKeyFlag(), &cli.StringFlag{Name: "out", Usage: "the `FILE`, instead of the argument"})
 	return &cli.Command{
@@ -63,43 +64,50 @@ func saveCommand() *cli.Command {
 			"    limpet snapshot save --place 's3://boards/kitchen?endpoint=s3.example.org'",
 		Flags: append(append(flags, serverflags.S3Flags()...), printer.OutputFlag()),
 		Action: copies.WithArgumentOrFlag("out", 0, func(c *cli.Context, args []string) error {
-			mc, err := connect.NewClient(c)
-			if err != nil {
-				return err
-			}
-			if err := backup.CheckName(c.String("snapshot-name")); err != nil {
-				return fmt.Errorf("--snapshot-name: %w", err)
-			}
-			if len(args) > 0 {
-				if cmdline.IsOnCommandLine(c, "dir") || cmdline.IsOnCommandLine(c, "s3-bucket") {
-					return errors.New("FILE, --place and --s3-bucket cannot be combined; give one")
-				}
-				if args[0] == "-" {
-					return errors.New("limpet snapshot save cannot write to standard output, since it reads the snapshot again to check it: give a FILE, or ./- for a file of that name")
-				}
-				if backup.IsBucket(args[0]) {
-					return errors.New("a snapshot in a bucket gets a generated name: give the bucket with --place")
-				}
-				if err := backup.CheckPath(args[0]); err != nil {
-					return fmt.Errorf("FILE: %w", err)
-				}
-				return backup.WriteIn(filepath.Dir(args[0]), func() error {
-					if err := backup.CheckFile(args[0]); err != nil {
-						return err
-					}
-					return saveSnapshot(c, mc, nil, args[0])
-				})
-			}
-			to, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToSave).Default()
-			if err == nil && to == nil {
-				err = errors.New("limpet snapshot save needs a FILE, or --place, --data-dir or --s3-bucket")
-			}
-			if err != nil {
-				return err
-			}
-			return saveSnapshot(c, mc, to, "")
+			return save(c.Context, readSaveOptions(c), args)
 		}),
 	}
+}
+
+// save checks where the snapshot is to go, and takes it. args has FILE, or is empty.
+func save(ctx context.Context, opts saveOptions, args []string) error {
+	mc, err := opts.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	if err := backup.CheckName(opts.name); err != nil {
+		return fmt.Errorf("--snapshot-name: %w", err)
+	}
+
+	if len(args) > 0 {
+		if opts.hasTypedPlace {
+			return errors.New("FILE, --place and --s3-bucket cannot be combined; give one")
+		}
+		if args[0] == "-" {
+			return errors.New("limpet snapshot save cannot write to standard output, since it reads the snapshot again to check it: give a FILE, or ./- for a file of that name")
+		}
+		if backup.IsBucket(args[0]) {
+			return errors.New("a snapshot in a bucket gets a generated name: give the bucket with --place")
+		}
+		if err := backup.CheckPath(args[0]); err != nil {
+			return fmt.Errorf("FILE: %w", err)
+		}
+		return backup.WriteIn(filepath.Dir(args[0]), func() error {
+			if err := backup.CheckFile(args[0]); err != nil {
+				return err
+			}
+			return saveSnapshot(ctx, opts, mc, nil, args[0])
+		})
+	}
+
+	to, err := opts.snapshots.Default()
+	if err == nil && to == nil {
+		err = errors.New("limpet snapshot save needs a FILE, or --place, --data-dir or --s3-bucket")
+	}
+	if err != nil {
+		return err
+	}
+	return saveSnapshot(ctx, opts, mc, to, "")
 }
 
 // savedSnapshot is what limpet snapshot save prints as JSON.
@@ -110,36 +118,41 @@ type savedSnapshot struct {
 }
 
 // saveSnapshot takes a snapshot and stores it in a place, or in a file if to is nil.
-func saveSnapshot(c *cli.Context, mc *connect.Client, to backup.Place, file string) error {
+func saveSnapshot(ctx context.Context, opts saveOptions, mc *connect.Client, to backup.Place, file string) error {
 	source := sourcemember.Choice{Client: mc, Role: "source", AcceptsStale: true}
-	return source.Use(c.Context, c.App.ErrWriter, func(_ context.Context, member *sourcemember.Member) error {
+	return source.Use(ctx, opts.Err, func(_ context.Context, member *sourcemember.Member) error {
 		d, inFolder := to.(backup.Dir)
 		switch {
 		case to == nil:
-			return saveFrom(c, member, mc, nil, file, filepath.Dir(file))
+			return saveFrom(ctx, opts, member, mc, nil, file, filepath.Dir(file))
 		case !inFolder:
-			return saveFrom(c, member, mc, to, "", cmdline.TempDir(c))
+			return saveFrom(ctx, opts, member, mc, to, "", opts.TempDirOrDefault())
 		}
 		if err := d.Create(); err != nil {
 			return err
 		}
-		return backup.WriteIn(d.Path, func() error { return saveFrom(c, member, mc, d, "", d.Path) })
+		return backup.WriteIn(d.Path, func() error { return saveFrom(ctx, opts, member, mc, d, "", d.Path) })
 	})
 }
 
 // saveFrom does the work of saveSnapshot, with the incomplete snapshot in the folder spool.
-func saveFrom(c *cli.Context, member *sourcemember.Member, mc *connect.Client, to backup.Place, file, spool string) error {
-	series := backup.Series(c.String("snapshot-name"), member.Name, member.Status.GetHeader().GetClusterId())
+func saveFrom(
+	ctx context.Context, opts saveOptions, member *sourcemember.Member, mc *connect.Client,
+	to backup.Place, file, spool string,
+) error {
+	series := backup.Series(opts.name, member.Name, member.Status.GetHeader().GetClusterId())
 	if _, ok := to.(backup.Dir); ok { // files of interrupted saves may take the space that this one needs
-		removeLeftovers(c, to, series)
+		removeLeftovers(ctx, opts, to, series)
 	}
-	key, err := keyForSave(c, member.PublicKey, to, spool)
+	key, err := keyForSave(opts, member.PublicKey, to, spool)
 	if err != nil {
 		return err
 	}
 	progress := printer.NewProgressLine("saving")
-	taking := backup.Taking{Source: member.SnapshotSource(mc.Timeout), Spool: spool, Compress: c.Bool("compress"), Progress: progress.Update}
-	t, err := takeEncrypted(c, taking, key)
+	taking := backup.Taking{
+		Source: member.SnapshotSource(mc.Timeout), Spool: spool, Compress: opts.compress, Progress: progress.Update,
+	}
+	t, err := takeEncrypted(ctx, opts, taking, key)
 	progress.Clear()
 	if err != nil {
 		return mc.Explain(member.Endpoint, err)
@@ -149,39 +162,41 @@ func saveFrom(c *cli.Context, member *sourcemember.Member, mc *connect.Client, t
 		out.Location = file
 		err = t.Keep(out.Location, true)
 	} else {
-		out.Name, out.Location, err = storeSnapshot(c, to, t, series)
+		out.Name, out.Location, err = storeSnapshot(ctx, opts, to, t, series)
 	}
 	if err != nil {
 		return err
 	}
-	return program.PrintResult(c, out, "saved %s: revision %d, %s%s\n",
+	return opts.PrintResult(out, "saved %s: revision %d, %s%s\n",
 		out.Location, out.Revision, printer.SizeText(out.Kept), encryptedText(out.Contents))
 }
 
 // storeSnapshot stores a snapshot in a bucket, or gives it its name in the folder where it already is.
-func storeSnapshot(c *cli.Context, to backup.Place, t *backup.Taken, series string) (name, location string, err error) {
+func storeSnapshot(
+	ctx context.Context, opts saveOptions, to backup.Place, t *backup.Taken, series string,
+) (name, location string, err error) {
 	if d, ok := to.(backup.Dir); ok {
-		s, err := backup.KeepIn(c.Context, d, t, series, time.Now())
+		s, err := backup.KeepIn(ctx, d, t, series, time.Now())
 		return s.Name, s.Location, err
 	}
-	all, err := to.List(c.Context)
+	all, err := to.List(ctx)
 	if err != nil {
 		return "", "", errors.Join(err, t.Drop())
 	}
 	progress := printer.NewProgressLine("uploading")
-	s, err := backup.Upload(c.Context, to, t.Path(), t.NameIn(all, series, time.Now()), progress.Update)
+	s, err := backup.Upload(ctx, to, t.Path(), t.NameIn(all, series, time.Now()), progress.Update)
 	progress.Clear()
 	if err == nil {
-		removeLeftovers(c, to, series)
+		removeLeftovers(ctx, opts, to, series)
 	}
 	return s.Name, s.Location, errors.Join(err, t.Drop())
 }
 
 // removeLeftovers removes the files of interrupted saves. If that fails, it only prints a warning: the snapshot
 // itself is not affected.
-func removeLeftovers(c *cli.Context, p backup.Place, series string) {
-	if err := p.Tidy(c.Context, series); err != nil {
-		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s: %v\n", backup.CleanupFailed, err)
+func removeLeftovers(ctx context.Context, opts saveOptions, p backup.Place, series string) {
+	if err := p.Tidy(ctx, series); err != nil {
+		_, _ = fmt.Fprintf(opts.Err, "limpet: %s: %v\n", backup.CleanupFailed, err)
 	}
 }
 
@@ -193,9 +208,12 @@ func snapshotStatusCommand() *cli.Command {
 			"bucket that the flags name. The command fails if the snapshot is corrupt. Without the\n" +
 			"recovery key, it checks only the hash of an encrypted snapshot. FILE can be any location\n" +
 			"that limpet snapshot list prints, including one in a bucket.\n\n" + snapshotplace.LatestRule,
-		Flags: slices.Concat([]cli.Flag{dataDirFolderFlag(), snapshotplace.Flag(), cmdline.TempFlag(), recoverykey.Flag()},
+		Flags: slices.Concat(
+			[]cli.Flag{dataDirFolderFlag(), snapshotplace.Flag(), cmdline.TempFlag(), recoverykey.Flag()},
 			serverflags.S3Flags(), []cli.Flag{printer.OutputFlag()}),
-		Action: program.WithArguments(1, 1, showSnapshot),
+		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
+			return showSnapshot(c.Context, readOptions(c, snapshotplace.ToShow), args[0])
+		}),
 	}
 }
 

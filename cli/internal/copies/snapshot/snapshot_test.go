@@ -16,6 +16,8 @@ import (
 	"limpet/server"
 )
 
+const latestName = snapshotplace.Latest
+
 // TestSnapshotCommands checks the commands for snapshots one after the other: save, list, prune, status, sql,
 // restore and delete.
 func TestSnapshotCommands(t *testing.T) {
@@ -48,7 +50,7 @@ func TestSnapshotCommands(t *testing.T) {
 		t.Errorf("prune again: %q", out)
 	}
 	mustRun(t, "snapshot", "delete", "--dir", dirs, all[1].Name)
-	if out := mustRun(t, "snapshot", "status", "--dir", dirs, snapshotplace.Latest); !regexp.MustCompile(`(?s)^snapshot +\S+\.zst\nhash +right\n.*\nrevision +2\nkeys +1\n.*\nmembers +board\n$`).MatchString(out) {
+	if out := mustRun(t, "snapshot", "status", "--dir", dirs, latestName); !regexp.MustCompile(`(?s)^snapshot +\S+\.zst\nhash +right\n.*\nrevision +2\nkeys +1\n.*\nmembers +board\n$`).MatchString(out) {
 		t.Errorf("status: %q", out)
 	}
 	var contents backup.Contents
@@ -70,7 +72,7 @@ func TestSnapshotCommands(t *testing.T) {
 	if _, err := os.Stat(none); err == nil {
 		t.Error("a refused restore has created a folder")
 	}
-	for i, from := range [][]string{{file}, {"--dir", dirs, snapshotplace.Latest}, {"--skip-hash-check", filepath.Join(dir, "data", "limpet.db")}} {
+	for i, from := range [][]string{{file}, {"--dir", dirs, latestName}, {"--skip-hash-check", filepath.Join(dir, "data", "limpet.db")}} {
 		again := filepath.Join(dir, "again", string(rune('a'+i)))
 		args := []string{"snapshot", "restore", "--data-dir", again, "--initial-advertise-peer-urls", "http://127.0.0.1:1", "--bump-revision", "100"}
 		out := mustRun(t, slices.Concat(args, from)...)
@@ -224,7 +226,7 @@ func TestSnapshotFlagsOverrideVariables(t *testing.T) {
 	}
 	// restore does not look for snapshots in the new member's data directory.
 	t.Setenv("LIMPET_SNAPSHOT_DIR", dir)
-	mustRun(t, "snapshot", "restore", "--data-dir", filepath.Join(t.TempDir(), "again"), "--initial-advertise-peer-urls", "http://127.0.0.1:1", snapshotplace.Latest)
+	mustRun(t, "snapshot", "restore", "--data-dir", filepath.Join(t.TempDir(), "again"), "--initial-advertise-peer-urls", "http://127.0.0.1:1", latestName)
 	if _, err := limpet(append(save, "--dir", dir, "file")...); err == nil || !strings.Contains(err.Error(), "cannot be combined") {
 		t.Errorf("a file and --dir on the command line: got %v", err)
 	}
@@ -244,7 +246,7 @@ func TestSnapshotFlagsAfterArguments(t *testing.T) {
 		t.Errorf("save: %q", out)
 	}
 	mustRun(t, "snapshot", "save", "--endpoints", at, "--dir", dir)
-	if out := mustRun(t, "snapshot", "status", snapshotplace.Latest, "--output=json", "--dir", dir); !strings.Contains(out, `"hashed": true`) {
+	if out := mustRun(t, "snapshot", "status", latestName, "--output=json", "--dir", dir); !strings.Contains(out, `"hashed": true`) {
 		t.Errorf("status: %q", out)
 	}
 	if _, err := limpet("snapshot", "restore", file); err == nil || !strings.Contains(err.Error(), "needs --data-dir") {

@@ -1,43 +1,43 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/backup"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/printer"
 	"limpet/internal/shell"
 )
 
 // showSnapshot checks a snapshot, and prints what it has.
-func showSnapshot(c *cli.Context, args []string) error {
-	err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToShow).WithAny(c.Context, args[0], func(title string, contents *backup.Contents, d *backup.Database) (err error) {
+func showSnapshot(ctx context.Context, opts options, name string) error {
+	show := func(title string, contents *backup.Contents, d *backup.Database) (err error) {
 		if contents.Etcd {
-			err = snapshotplace.ReadEtcdContents(c.Context, title, contents, d)
+			err = snapshotplace.ReadEtcdContents(ctx, title, contents, d)
 		} else {
 			contents.Keys, err = d.CountKeys()
 		}
 		if err != nil {
 			return err
 		}
-		return printContents(c, title, contents)
-	})
+		return printContents(opts, title, contents)
+	}
+
+	err := opts.snapshots.WithAny(ctx, name, show)
 	if noKey, ok := errors.AsType[*backup.NoKeyError](err); ok {
-		return printContents(c, noKey.Title, noKey.Contents)
+		return printContents(opts, noKey.Title, noKey.Contents)
 	}
 	return err
 }
 
-func printContents(c *cli.Context, title string, contents *backup.Contents) error {
-	if c.String("output") == "json" {
-		return printer.JSON(c.App.Writer, contents)
+func printContents(opts options, title string, contents *backup.Contents) error {
+	if opts.IsJSON {
+		return printer.JSON(opts.Out, contents)
 	}
 	rows := contentRows(title, contents)
 	var unknown []string
@@ -49,7 +49,7 @@ func printContents(c *cli.Context, title string, contents *backup.Contents) erro
 		unknown = []string{"sha256", "database", "keys", "versions", "members"}
 		rows = append(rows, [2]string{"checked", "only the hash; to check pages and rows, give --recovery-key-file"})
 	}
-	tw := tabwriter.NewWriter(c.App.Writer, 0, 0, 2, ' ', 0)
+	tw := tabwriter.NewWriter(opts.Out, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
 		if !slices.Contains(unknown, row[0]) {
 			_, _ = fmt.Fprintf(tw, "%s\t%s\n", row[0], row[1])

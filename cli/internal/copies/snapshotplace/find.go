@@ -62,7 +62,9 @@ func (f *Finder) WithAny(ctx context.Context, name string, do Func) error {
 }
 
 // OpenFile opens a snapshot with the recovery keys of the command, and shows the progress.
-func OpenFile(ctx context.Context, opts *copies.Options, file string, o backup.Opening) (*backup.Contents, *backup.Database, error) {
+func OpenFile(
+	ctx context.Context, opts *copies.Options, file string, o backup.Opening,
+) (*backup.Contents, *backup.Database, error) {
 	keys, err := recoverykey.ReadFile(ctx, opts.RecoveryKeyFile)
 	if err != nil {
 		return nil, nil, err

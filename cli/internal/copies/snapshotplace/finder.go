@@ -27,7 +27,8 @@ type Finder struct {
 	opts    *copies.Options
 	purpose Purpose
 
-	// These say which flags count. The command line wins over the environment, which may have been made for the service.
+	// These say which flags count. The command line wins over the environment, which may have been made for the
+	// service.
 	usesPlace, usesBucket bool
 
 	place          string // --place, where it has the alias --dir
