@@ -2,6 +2,7 @@ package backup
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -17,14 +18,16 @@ import (
 )
 
 // chooseKey takes the key that the user names, else the one in use, else a new one.
-func (e *backupEnabler) chooseKey() (err error) {
-	if _, err := os.Lstat(e.c.String("key-out")); err == nil && e.c.String("recovery-key-file") == "" {
-		_ = e.c.Set("recovery-key-file", e.c.String("key-out")) // an earlier run has written it
+func (e *backupEnabler) chooseKey(ctx context.Context) (err error) {
+	keyFile := e.opts.RecoveryKeyFile
+	if _, err := os.Lstat(e.opts.keyOut); err == nil && keyFile == "" {
+		keyFile = e.opts.keyOut // an earlier run has written it
 	}
-	if e.keys, err = recoverykey.Read(e.c); err != nil {
+	if e.keys, err = recoverykey.ReadFile(ctx, keyFile); err != nil {
 		return err
 	}
-	given, named := encryption.RecoveryKeys(e.keys).PublicKeys(), e.c.String("backup-public-key")
+
+	given, named := encryption.RecoveryKeys(e.keys).PublicKeys(), e.opts.publicKey
 	own, remembered := e.old.Backup.PublicKey, server.ClusterBackupFlags(e.report)["backup-public-key"]
 	inUse := cmp.Or(remembered, own)
 	switch {
@@ -53,13 +56,13 @@ func (e *backupEnabler) chooseKey() (err error) {
 }
 
 // handOutKey returns nil only if the user has the new recovery key, or none was made.
-func (e *backupEnabler) handOutKey() error {
+func (e *backupEnabler) handOutKey(ctx context.Context) error {
 	text := fmt.Sprintf("# The NEW recovery key for %s. Nothing can be restored without it.\n"+
 		"# Store it off this node, for example in a password manager. It is not shown again.\n%s\n",
 		e.place, e.newKey)
 	stdout, _ := os.Stdout.Stat()
 	null, _ := os.Stat(os.DevNull)
-	switch file := e.c.String("key-out"); {
+	switch file := e.opts.keyOut; {
 	case e.newKey == "":
 		return nil
 	case file != "":
@@ -71,13 +74,13 @@ func (e *backupEnabler) handOutKey() error {
 		_ = os.Lchown(file, owner.UID, owner.GID) // FAT has no owners
 		printFact(e.out, "key", "the recovery key is in %s: move that file off this node", file)
 		return nil
-	case e.c.String("output") == "json" || os.SameFile(stdout, null):
+	case e.opts.IsJSON || os.SameFile(stdout, null):
 		return errors.New("the new recovery key cannot be shown in this output: give --out FILE")
 	}
 	_, err := fmt.Fprintln(e.out, text)
 	_ = point.Sync(os.Stdout) // it may be a file
 	if err == nil && printer.IsTerminal(os.Stdin) && printer.IsTerminal(os.Stdout) {
-		_, err = recoverykey.Ask(e.c.Context, "Press Enter when you have stored the key.")
+		_, err = recoverykey.Ask(ctx, "Press Enter when you have stored the key.")
 	}
 	return err
 }

@@ -2,13 +2,11 @@ package backup
 
 import (
 	"errors"
-	"flag"
 	"os"
 	"testing"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/cli/internal/clitest"
+	"limpet/cli/internal/copies"
 	"limpet/internal/point/pointtest"
 	"limpet/internal/testbed/sim"
 )
@@ -22,8 +20,8 @@ func TestPowerCutKeepsRedirectedRecoveryKey(t *testing.T) {
 	defer func(stdout *os.File) { os.Stdout = stdout }(os.Stdout)
 	os.Stdout = file
 	disk := pointtest.Watch(t, root)
-	e := &backupEnabler{c: cli.NewContext(nil, new(flag.FlagSet), nil), out: file, newKey: "KEY"}
-	if err := errors.Join(e.handOutKey(), file.Close()); err != nil {
+	e := &backupEnabler{opts: enableOptions{Options: new(copies.Options)}, out: file, newKey: "KEY"}
+	if err := errors.Join(e.handOutKey(t.Context()), file.Close()); err != nil {
 		t.Fatal(err)
 	}
 	clitest.WantTexts(t, clitest.FileContent(t, disk.Cut()+"/key"), "KEY")

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"limpet/backup"
-	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/copies"
 	"limpet/cli/internal/recoverykey"
 	"limpet/cli/printer"
@@ -16,9 +15,9 @@ import (
 
 // openPlace puts the place into the settings, and tries a bucket. A folder must be tried as the user of the service,
 // which package change does.
-func (e *backupEnabler) openPlace() error {
+func (e *backupEnabler) openPlace(ctx context.Context) error {
 	member := e.old.Snapshots.S3
-	store, err := e.bucketSettings(member)
+	store, err := e.bucketSettings(ctx, member)
 	if err != nil {
 		return err
 	}
@@ -40,23 +39,19 @@ func (e *backupEnabler) openPlace() error {
 	if !isBucket {
 		return nil
 	}
-	return cmp.Or(e.tryBucket(), e.storeBucketSettings(store))
+	return cmp.Or(e.tryBucket(ctx), e.storeBucketSettings(store))
 }
 
 // bucketSettings returns the store of the place. Its keys come from flags, variables, the member, root's files or the
 // terminal, in this order.
-func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err error) {
+func (e *backupEnabler) bucketSettings(ctx context.Context, member backup.S3) (store backup.S3, err error) {
 	if !backup.IsBucket(e.place) {
 		return store, nil
-	}
-	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
-	if endpoint != "" && !e.c.IsSet("s3-endpoint") && !strings.Contains(e.place, "endpoint=") {
-		_ = e.c.Set("s3-endpoint", endpoint) // the flag takes any text
 	}
 	if os.Getenv("AWS_ACCESS_KEY_ID") != "" {
 		member.AccessKey, member.SecretKey, member.SecretKeyFile, member.CredentialsFile = "", "", "", ""
 	}
-	store, err = backupplace.BucketSettings(e.c, member, e.place)
+	store, err = e.opts.BucketSettings(member, e.place)
 	if err = cmp.Or(err, backup.CheckPlace(e.place, store)); err != nil {
 		return store, err
 	}
@@ -66,8 +61,8 @@ func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err e
 	}
 	store, err = store.WithFoundKeys()
 	if err == nil && store.AccessKey == "" && printer.IsTerminal(os.Stdin) {
-		if store.AccessKey, err = recoverykey.Ask(e.c.Context, "The bucket's access key ID (not shown):"); err == nil {
-			store.SecretKey, err = recoverykey.Ask(e.c.Context, "Its secret key (not shown):")
+		if store.AccessKey, err = recoverykey.Ask(ctx, "The bucket's access key ID (not shown):"); err == nil {
+			store.SecretKey, err = recoverykey.Ask(ctx, "Its secret key (not shown):")
 		}
 	}
 	switch {
@@ -81,8 +76,8 @@ func (e *backupEnabler) bucketSettings(member backup.S3) (store backup.S3, err e
 	return store, err
 }
 
-func (e *backupEnabler) tryBucket() error {
-	ctx, cancel := context.WithTimeout(e.c.Context, placeTimeout)
+func (e *backupEnabler) tryBucket(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, placeTimeout)
 	defer cancel()
 	name := "trial-" + e.report.Member
 	if err := e.objects.Write(ctx, name, []byte("limpet backup enable has tested this destination.\n")); err != nil {
@@ -103,7 +98,7 @@ func (e *backupEnabler) storeBucketSettings(store backup.S3) error {
 		e.change.Set("s3-access-key", store.AccessKey)
 		e.change.SetSecret("s3-secret-key-file", copies.S3SecretCopy, store.SecretKey+"\n")
 	}
-	if e.c.IsSet("s3-timeout") {
+	if e.opts.S3.HasTimeout {
 		e.change.Set("s3-timeout", store.Timeout.String())
 	}
 	if store.SkipVerify {

@@ -15,7 +15,6 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/copies"
-	"limpet/cli/internal/program"
 	"limpet/cli/printer"
 	"limpet/cluster"
 	"limpet/internal/plural"
@@ -42,7 +41,8 @@ func backupStatusCommand() *cli.Command {
 }
 
 func showBackupStatus(c *cli.Context) error {
-	mc, err := connect.NewClient(c)
+	opts := readPlaceOptions(c)
+	mc, err := opts.Connect(c.Context)
 	if err != nil {
 		return err
 	}
@@ -61,12 +61,12 @@ func showBackupStatus(c *cli.Context) error {
 	}
 	st := backupStatus{Member: m.Name, BackupReport: m.Backup}
 	from := cmp.Or(st.FullPlace, st.Place)
-	if c.IsSet("s3-endpoint") {
+	if opts.S3.HasEndpoint {
 		from = st.Place // this machine may reach the store at another address
 	}
 	line := cmp.Or(st.Line, report.Cluster+".") // an earlier release ships to the last history
-	err = withLines(c, cmp.Or(c.String("from"), from), line, func(place string, lines []*archive.Line) error {
-		if c.String("output") == "json" { // its contents have all generations
+	err = withLines(c.Context, opts, cmp.Or(opts.place, from), line, func(place string, lines []*archive.Line) error {
+		if opts.IsJSON { // its contents have all generations
 			if err := lines[0].ListFrom(c.Context, 0); err != nil {
 				return err
 			}
@@ -89,8 +89,8 @@ func showBackupStatus(c *cli.Context) error {
 	if err == nil && st.Error != "" {
 		err = errors.New("no member can upload the backup")
 	}
-	if c.String("output") == "json" {
-		return errors.Join(printer.JSON(c.App.Writer, st), err)
+	if opts.IsJSON {
+		return errors.Join(printer.JSON(opts.Out, st), err)
 	}
 	var text strings.Builder
 	PrintLines(&text, m, state)
@@ -98,7 +98,7 @@ func showBackupStatus(c *cli.Context) error {
 		text.WriteString(printer.Printable(warning) + "\n")
 	}
 	if st.Contents != nil {
-		printSummary(c, &text, *st.Contents)
+		printSummary(opts, &text, *st.Contents)
 		if n := st.Contents.Unlisted; n > 0 {
 			printFact(&text, "older", "%s more; limpet backup list shows all", plural.Count(n, "generation"))
 		}
@@ -110,7 +110,7 @@ func showBackupStatus(c *cli.Context) error {
 		}
 		printMonthlyCost(&text, st.MonthlyCost)
 	}
-	return errors.Join(printer.Wrapped(c.App.Writer, text.String()), err)
+	return errors.Join(printer.Wrapped(opts.Out, text.String()), err)
 }
 
 const plainPastText = "older data in this destination is not encrypted: see limpet help backup/encrypt-it"
@@ -137,9 +137,9 @@ func printFact(w io.Writer, name, format string, args ...any) {
 	_, _ = fmt.Fprintf(w, "%-9s %s\n", name, shell.Filter(fmt.Sprintf(format, args...)))
 }
 
-func printSummary(c *cli.Context, w io.Writer, s archive.Summary) {
+func printSummary(opts placeOptions, w io.Writer, s archive.Summary) {
 	// The first upload has the history from before the backup began. A restore to such a time has its own warning.
-	if len(s.Gaps) > 0 && s.Gaps[0].From == s.Ranges[0].From && s.Gaps[0].FromTime.IsZero() && program.IsBrief(c) {
+	if len(s.Gaps) > 0 && s.Gaps[0].From == s.Ranges[0].From && s.Gaps[0].FromTime.IsZero() && opts.IsBrief {
 		s.Gaps = s.Gaps[1:]
 	}
 	encryption := "not encrypted"

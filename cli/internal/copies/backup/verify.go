@@ -14,9 +14,7 @@ import (
 
 	"limpet/archive"
 	"limpet/backup"
-	"limpet/cli/cmdline"
 	"limpet/cli/internal/backupplace"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/workdir"
 	"limpet/cli/internal/k3s"
 	"limpet/cli/internal/recoverykey"
@@ -34,20 +32,23 @@ var errNotWhole = errors.New("the backup is incomplete. If its newest changes ca
 	"remove the corrupt objects and restart that member. Older generations stay incomplete until they expire")
 
 func verifyBackup(c *cli.Context) error {
-	keys, err := recoverykey.Read(c)
+	opts := readPlaceOptions(c)
+	keys, err := recoverykey.ReadFile(c.Context, opts.RecoveryKeyFile)
 	if err != nil {
 		return err
 	}
-	return withLines(c, c.String("from"), c.String("cluster"), func(place string, lines []*archive.Line) (failed error) {
+
+	ctx := c.Context
+	return withLines(ctx, opts, opts.place, opts.cluster, func(place string, lines []*archive.Line) (failed error) {
 		list := backupList{Place: place}
-		checked, failed := linesToVerify(c, place, lines)
+		checked, failed := linesToVerify(ctx, opts, place, lines)
 		for _, l := range checked {
 			l.Keys = keys
-			result, err := verifyLine(c, l)
+			result, err := verifyLine(ctx, l, opts.TempDirOrDefault())
 			if err == nil && result.FilesRevision > 0 && result.HasK3sToken != nil && !*result.HasK3sToken {
 				err = errors.New("the included files lack the k3s token: run limpet doctor on a k3s server")
 			}
-			if err == nil && result.LacksSecretsKey && !isReplaced(c.Context, l, lines) {
+			if err == nil && result.LacksSecretsKey && !isReplaced(ctx, l, lines) {
 				err = errors.New("the backup lacks the key with which k3s has encrypted the Secrets: " +
 					"run limpet backup send-files on a k3s server, with limpet v0.6.0 or later")
 			}
@@ -59,15 +60,15 @@ func verifyBackup(c *cli.Context) error {
 			}
 			list.Clusters = append(list.Clusters, result)
 		}
-		if c.String("output") == "json" {
-			return errors.Join(printer.JSON(c.App.Writer, list), failed)
+		if opts.IsJSON {
+			return errors.Join(printer.JSON(opts.Out, list), failed)
 		}
 		for _, s := range list.Clusters {
-			printSummary(c, c.App.Writer, s.Summary)
+			printSummary(opts, opts.Out, s.Summary)
 			for _, path := range s.Files {
-				printFact(c.App.Writer, "file", "%s", printer.Printable(path))
+				printFact(opts.Out, "file", "%s", printer.Printable(path))
 			}
-			s.printChecks(c.App.Writer)
+			s.printChecks(opts.Out)
 		}
 		return failed
 	})
@@ -75,17 +76,17 @@ func verifyBackup(c *cli.Context) error {
 
 // linesToVerify returns the line of this machine's member, if the place has it and --cluster is not given. Otherwise
 // it returns all. The error says why the place does not protect that member.
-func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archive.Line, error) {
-	cfg, _ := copies.ReadOptions(c).MemberConfig() // the machine need not have a member
+func linesToVerify(ctx context.Context, opts placeOptions, place string, all []*archive.Line) ([]*archive.Line, error) {
+	cfg, _ := opts.MemberConfig() // the machine need not have a member
 	id, _ := datadir.ReadIdentity(cfg.DataDir)
-	if c.String("cluster") != "" || !id.InCluster() {
+	if opts.cluster != "" || !id.InCluster() {
 		return all, nil
 	}
 	i := slices.IndexFunc(all, func(l *archive.Line) bool {
 		return l.Cluster() == cmp.Or(id.Backup.Line, strings.TrimLeft(id.ClusterID, "0"))
 	})
-	keys, _ := backupplace.BucketSettings(c, cfg.Snapshots.S3, place) // the place was opened with them
-	full, inUse := backup.FullPlace(place, keys), backupplace.InUse(c.Context, &cfg).Place
+	keys, _ := opts.BucketSettings(cfg.Snapshots.S3, place) // the place was opened with them
+	full, inUse := backup.FullPlace(place, keys), backupplace.InUse(ctx, &cfg).Place
 	isSource := func(l *archive.Line) bool { return l.Cluster() == id.Backup.From }
 	isStaleCopy := inUse != "" && slices.ContainsFunc(all, isSource)
 	shouldHaveOwn := isStaleCopy || full == backup.FullPlace(inUse, cfg.Snapshots.S3)
@@ -96,7 +97,7 @@ func linesToVerify(c *cli.Context, place string, all []*archive.Line) ([]*archiv
 			"To check another cluster, give --cluster:%s", place, id.ClusterID, backupplace.LinesText(all))
 	case i < 0:
 		return all, nil
-	case shared.Retired.HasPlace(full) && !isMirror(c.Context, all[i], cfg.DataDir, full, shared.ChangedAt()):
+	case shared.Retired.HasPlace(full) && !isMirror(ctx, all[i], cfg.DataDir, full, shared.ChangedAt()):
 		return all[i : i+1], fmt.Errorf("the cluster no longer uploads to %s, so it may lack the newest "+
 			"changes. To check it anyway, add --cluster %s", place, all[i].Cluster())
 	}
@@ -151,8 +152,8 @@ func (s backupCluster) printChecks(w io.Writer) {
 }
 
 // verifyLine also returns a result with errNotWhole and with archive.ErrNoKey.
-func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err error) {
-	folder, err := workdir.Open("", cmdline.TempDir(c), "")
+func verifyLine(ctx context.Context, l *archive.Line, tempDir string) (result backupCluster, err error) {
+	folder, err := workdir.Open("", tempDir, "")
 	if err != nil {
 		return result, err
 	}
@@ -160,14 +161,14 @@ func verifyLine(c *cli.Context, l *archive.Line) (result backupCluster, err erro
 	progress := printer.NewProgressLine("reading")
 	defer progress.Clear()
 	l.Progress = progress.Update
-	if err := l.Verify(c.Context); err != nil {
+	if err := l.Verify(ctx); err != nil {
 		return result, err
 	}
-	m, err := l.Restore(c.Context, archive.Target{}, folder.Database())
+	m, err := l.Restore(ctx, archive.Target{}, folder.Database())
 	switch {
 	case err == nil:
 		result.Restored = &m
-		err = result.readFiles(c.Context, l, folder.Database())
+		err = result.readFiles(ctx, l, folder.Database())
 	case errors.Is(err, archive.ErrNoKey) && len(l.Keys) == 0, errors.Is(err, archive.ErrNotInBackup):
 		err = nil
 	case sqlstore.IsDiskFull(err):
