@@ -149,7 +149,7 @@ func (b *board) switchK3s(ctx context.Context, single bool) error {
 		err = errors.Join(os.Rename(from.Path, from.Path+movedSuffix), syncDisk(filepath.Dir(from.Path)))
 	}
 	if err == nil {
-		setup.WarnOfMemberSettings(b.c, b.file)
+		setup.WarnOfMemberSettings(b.c.Context, b.c.App.ErrWriter, b.file)
 	}
 	return err
 }

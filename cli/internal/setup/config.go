@@ -85,6 +85,24 @@ func SameSettings(c *cli.Context, file string, flags []string) (any, error) {
 	})
 }
 
+// ParseSettings parses words as limpet config set does, with the same errors, and changes nothing. It returns nil if
+// the words only ask for help, which it prints.
+func ParseSettings(c *cli.Context, words []string) (parsed *cli.Context, _ error) {
+	set := ConfigCommand().Command("set")
+	set.Action = func(given *cli.Context) error {
+		parsed = given
+		return nil
+	}
+
+	// urfave/cli prints a usage error, and the help, only for a command of an app.
+	app := &cli.App{
+		Name: "limpet config", Commands: []*cli.Command{set}, Writer: c.App.Writer, ErrWriter: c.App.ErrWriter,
+		ExitErrHandler: func(*cli.Context, error) {},
+	}
+	err := cmdline.Execute(app, append([]string{app.Name, set.Name}, words...))
+	return parsed, err
+}
+
 func configFileFlag() cli.Flag {
 	return &cli.StringFlag{Name: "file", Usage: "the configuration file; default: LIMPET_CONFIG_FILE or /etc/limpet/config.yaml"}
 }
@@ -208,7 +226,7 @@ func applyConfig(c *cli.Context, ch *change.Change, file string, o change.Option
 		_ = server.AdminOf(cfg.DataDir).ShareBackup(context.WithoutCancel(c.Context), named...)
 	}
 	if !o.DryRun {
-		WarnOfMemberSettings(c, file)
+		WarnOfMemberSettings(c.Context, c.App.ErrWriter, file)
 	}
 	result := map[string]any{
 		"file": file, "changes": ch.Changes, "dry_run": o.DryRun, "restarted": o.Restart && !o.DryRun,

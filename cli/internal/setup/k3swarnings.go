@@ -41,7 +41,7 @@ func CurrentK3sProblems(ctx context.Context) []*k3s.Problem {
 
 // WarnOfMemberSettings warns if k3s cannot use a member with the settings in file. If another file has those of the
 // installed member, it does nothing.
-func WarnOfMemberSettings(c *cli.Context, file string) {
+func WarnOfMemberSettings(ctx context.Context, w io.Writer, file string) {
 	given, err := os.Stat(file)
 	if err != nil {
 		return
@@ -49,7 +49,7 @@ func WarnOfMemberSettings(c *cli.Context, file string) {
 	if installed, err := os.Stat(change.InstalledFile()); err == nil && !os.SameFile(given, installed) {
 		return
 	}
-	printK3sProblems(c.App.ErrWriter, k3s.Installed().Problems(c.Context, k3s.Member{Config: memberConfig(file)}))
+	printK3sProblems(w, k3s.Installed().Problems(ctx, k3s.Member{Config: memberConfig(file)}))
 }
 
 // warnOfK3sSettings warns if k3s cannot use the installed member with the settings that limpet k3s-config has made.

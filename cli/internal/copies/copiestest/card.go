@@ -108,7 +108,8 @@ func (c *Card) Configure(site string, more ...string) {
 		"listen-client-urls: http://" + servertest.FreeAddr(c.T) + ",https://" + servertest.FreeAddr(c.T),
 		"cert-file: " + c.Write("etc/tls/server.crt", clitest.FileContent(c.T, pair.CertFile)),
 		"key-file: " + c.Write("etc/tls/server.key", clitest.FileContent(c.T, pair.KeyFile)),
-		"backup: " + c.Place, "backup-public-key: " + c.PublicKey, fmt.Sprint("backup-interval: ", clitest.ShortestInterval),
+		"backup: " + c.Place, "backup-public-key: " + c.PublicKey,
+		fmt.Sprint("backup-interval: ", clitest.ShortestInterval),
 		"backup-include: " + c.Write("srv/shop.yaml", site),
 	}
 	c.Write("etc/kitchen/config.yaml", strings.Join(append(lines, more...), "\n")+"\n")
@@ -138,7 +139,8 @@ func (c *Card) BackUp(pairs ...string) {
 	}
 	AwaitShipped(c.T)(at)
 	testtime.Until(c.T, "the backup to have the settings", func() bool {
-		out, _ := clitest.Limpet("restore", "--data-dir", NewDataDir(c.T), "--cluster", c.Setting("cluster-name"), "-o", "json")
+		out, _ := clitest.Limpet("restore", "--data-dir", NewDataDir(c.T),
+			"--cluster", c.Setting("cluster-name"), "-o", "json")
 		return strings.Contains(out, `"settings_of"`)
 	})
 }

@@ -8,9 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
-
-	"github.com/urfave/cli/v2"
 
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/copies/newmember"
@@ -35,11 +32,11 @@ type board struct {
 	k3sKeys k3s.Keys // that the new data needs
 }
 
-// findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it sets the flags
-// that describe the member.
-func findBoard(c *cli.Context) (*board, error) {
+// findBoard returns nil if no service is installed, or if the flags name another target. Otherwise it puts the
+// member's directories and name into opts.
+func findBoard(opts *backupOptions) (*board, error) {
 	hasService := change.FindService(change.InstalledFile()) != nil
-	if !hasService || slices.ContainsFunc([]string{"data-dir", "config-file", "files"}, c.IsSet) {
+	if !hasService || opts.namesTarget {
 		return nil, nil
 	}
 	node, err := change.FindNode()
@@ -48,19 +45,30 @@ func findBoard(c *cli.Context) (*board, error) {
 		return nil, errors.New("limpet restore needs --data-dir, or sudo to replace this node's data")
 	case node == nil:
 		return nil, err
-	case !c.Bool("yes") && !printer.IsTerminal(os.Stdin):
+	case !opts.SaysYes && !printer.IsTerminal(os.Stdin):
 		return nil, errors.New("limpet restore needs --data-dir, or --yes to replace this node's data")
-	case slices.ContainsFunc([]string{"name", "wal-dir", "token", "token-file"}, c.IsSet):
+	case opts.describesMember:
 		return nil, errors.New("this node keeps its name, token and --wal-dir: omit these flags, or give --data-dir")
 	}
+
 	b, dir := &board{Node: node}, node.Config.DataDir
 	old, _ := datadir.ReadIdentity(dir) // it may be missing or damaged
 	b.cluster = old.ClusterID
 	b.peers = cluster.OpenRoster(filepath.Join(dir, datadir.PeersFile)).Addresses(old.Member())
 	b.origin = old.Site.Successor(site.ID(old.Cluster()))
 	b.origin.IsTrial = old.Site.IsTrial && b.Config.Backup.Place == ""
-	return b, cmp.Or(datadir.Inspect(dir), datadir.CheckNoSalvage(dir),
-		c.Set("data-dir", dir), c.Set("name", b.Config.Name), c.Set("wal-dir", b.Config.WALDir))
+	if err := datadir.Inspect(dir); err != nil {
+		return nil, err
+	}
+	if err := datadir.CheckNoSalvage(dir); err != nil {
+		return nil, err
+	}
+
+	opts.DataDir = dir
+	opts.Config.DataDir = dir
+	opts.Config.WALDir = b.Config.WALDir
+	opts.Config.Name = cmp.Or(b.Config.Name, opts.Config.Name)
+	return b, nil
 }
 
 // snapshotPath adds the board's folder of snapshots to a bare name, unless that file exists. b may be nil.
@@ -74,13 +82,13 @@ func (b *board) snapshotPath(name string) string {
 // makeMember is newmember.Make if b is nil. Otherwise it makes the member beside the board's own, asks, and
 // only then stops anything. source describes the data, in whole lines.
 func (b *board) makeMember(
-	c *cli.Context, cfg server.Config, r server.Restoring, source string,
+	ctx context.Context, opts *options, cfg server.Config, r server.Restoring, source string,
 ) (made server.Restored, err error) {
 	if b == nil {
-		return newmember.Make(c.Context, cfg, r, "warn")
+		return newmember.Make(ctx, cfg, r, "warn")
 	}
 	r.Site = b.origin
-	if err := checkSite(c, b.Config, &r); err != nil {
+	if err := checkSite(ctx, opts, b.Config, &r); err != nil {
 		return made, err
 	}
 	if _, err := os.Stat(b.Config.DataDir); err != nil {
@@ -93,7 +101,7 @@ func (b *board) makeMember(
 	}
 	defer func() { err = errors.Join(err, datadir.ClearStaged(b.Config.DataDir)) }()
 	cfg.DataDir = filepath.Join(b.Config.DataDir, datadir.StagedFolder)
-	if made, err = newmember.Make(c.Context, cfg, r, "warn"); err != nil {
+	if made, err = newmember.Make(ctx, cfg, r, "warn"); err != nil {
 		return made, err
 	}
 	_, noToken := server.StoredToken(b.Config.DataDir)
@@ -101,17 +109,18 @@ func (b *board) makeMember(
 	if b.Config.Backup.Place != "" {
 		made.OldBackup = nil
 	}
-	_, _ = fmt.Fprintf(c.App.ErrWriter, "%sThis replaces all data on this node. limpet stops, moves its data aside, "+
+	_, _ = fmt.Fprintf(opts.Err, "%sThis replaces all data on this node. limpet stops, moves its data aside, "+
 		"and starts as the only member\n"+
 		"of a new cluster. If k3s is running, it is stopped meanwhile; its pods keep running.\n", source)
 	if len(b.peers) > 0 {
-		_, _ = fmt.Fprintln(c.App.ErrWriter, "Afterwards, run this on each other member: sudo limpet member rejoin")
+		_, _ = fmt.Fprintln(opts.Err, "Afterwards, run this on each other member: sudo limpet member rejoin")
 	}
-	if err := program.Confirm(c, ""); err != nil {
+	if err := opts.Confirm(ctx, ""); err != nil {
 		return made, err
 	}
-	ctx, w := context.WithoutCancel(c.Context), c.App.ErrWriter
-	return made, b.WithoutK3s(c.Context, w, func() error { return b.switchData(ctx, w) })
+
+	switchData := func() error { return b.switchData(context.WithoutCancel(ctx), opts.Err) }
+	return made, b.WithoutK3s(ctx, opts.Err, switchData)
 }
 
 // switchData also starts the service after a failure, with the data that the directory has then.

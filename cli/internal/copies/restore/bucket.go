@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"limpet/backup"
-	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/copies"
 	"limpet/cli/serverflags"
 	"limpet/safefile"
@@ -22,7 +21,7 @@ import (
 // copyBucketFiles replaces the files that the command line names by their content.
 func (r machineRestore) copyBucketFiles() (err error) {
 	config := r.config
-	if file := r.operatorsFile("s3-credentials-file"); file != "" {
+	if file := r.operatorsFile("s3-credentials-file", r.opts.S3.HasCredentialsFile); file != "" {
 		keys, err := backup.S3{CredentialsFile: file}.WithFoundKeys()
 		if err != nil {
 			return err
@@ -35,7 +34,7 @@ func (r machineRestore) copyBucketFiles() (err error) {
 		}
 	}
 
-	if file := r.operatorsFile("s3-secret-key-file"); file != "" {
+	if file := r.operatorsFile("s3-secret-key-file", r.opts.S3.HasSecretKeyFile); file != "" {
 		secret, err := textfile.Read(file)
 		if err != nil {
 			return fmt.Errorf("--s3-secret-key-file: %w", err)
@@ -44,7 +43,7 @@ func (r machineRestore) copyBucketFiles() (err error) {
 		config.s3Secret = strings.TrimSpace(string(secret))
 	}
 
-	if file := r.operatorsFile("s3-endpoint-ca"); file != "" {
+	if file := r.operatorsFile("s3-endpoint-ca", r.opts.S3.HasCA); file != "" {
 		if config.s3CA, err = os.ReadFile(file); err != nil {
 			return fmt.Errorf("--s3-endpoint-ca: %w", err)
 		}
@@ -53,10 +52,10 @@ func (r machineRestore) copyBucketFiles() (err error) {
 	return nil
 }
 
-// operatorsFile returns the file of a flag, or "". It also returns "" if that file is already the member's setting and
-// the service can read it: another program may renew it.
-func (r machineRestore) operatorsFile(flag string) string {
-	if !r.c.IsSet(flag) {
+// operatorsFile returns the file of a flag if that is given, or "". It also returns "" if that file is already the
+// member's setting and the service can read it: another program may renew it.
+func (r machineRestore) operatorsFile(flag string, isGiven bool) string {
+	if !isGiven {
 		return ""
 	}
 
@@ -84,11 +83,11 @@ func mayRead(owner *safefile.Owner, file string) bool {
 // takeBucketKeys stores the keys with which the restore has read its bucket, in place of other ones in the backup.
 // Those may be revoked by now.
 func (r machineRestore) takeBucketKeys() {
-	from, to := r.c.String("from"), cmp.Or(r.config.doc.Value("backup"), r.old.Flags["backup"])
+	from, to := r.opts.place, cmp.Or(r.config.doc.Value("backup"), r.old.Flags["backup"])
 	if !backup.IsBucket(from) || !backup.IsBucket(to) || r.config.isGiven("s3-access-key") {
 		return
 	}
-	given, _ := backupplace.BucketSettings(r.c, backup.DefaultS3(), from) // the place was opened with them
+	given, _ := r.opts.BucketSettings(backup.DefaultS3(), from) // the place was opened with them
 	keys, _ := given.At(from).WithFoundKeys()
 	next := backup.S3{Endpoint: cmp.Or(r.old.Flags["s3-endpoint"], keys.Endpoint), Insecure: keys.Insecure}.At(to)
 	isInBackup := r.old.S3SecretKey == keys.SecretKey

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"slices"
 	"strings"
 
@@ -10,26 +11,26 @@ import (
 // directoryRestore fills the directory of --data-dir.
 type directoryRestore struct{ *backupRestore }
 
-func (r directoryRestore) run() error {
+func (r directoryRestore) run(ctx context.Context) error {
 	if err := r.checkDataDir(); err != nil {
 		return err
 	}
-	if err := r.chooseLine(); err != nil {
+	if err := r.chooseLine(ctx); err != nil {
 		return err
 	}
-	if _, _, err := r.readMember(false); err != nil {
+	if _, _, err := r.readMember(ctx, false); err != nil {
 		return err
 	}
 	r.takeToken()
-	d, err := r.buildDatabase()
+	d, err := r.buildDatabase(ctx)
 	if err != nil {
 		return err
 	}
 
-	if err := r.restoreFiles(d.filesRev); err != nil {
+	if err := r.restoreFiles(ctx, d.filesRev); err != nil {
 		return err
 	}
-	if err := r.fillDirectory(d); err != nil {
+	if err := r.fillDirectory(ctx, d); err != nil {
 		return err
 	}
 	return r.printResult()

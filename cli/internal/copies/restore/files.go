@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -26,12 +27,12 @@ type fileRules struct {
 
 // restoresK3s reports whether a new disk gets the files of k3s, and not only those that the user has named.
 func (r *backupRestore) restoresK3s() bool {
-	return !r.c.IsSet("files") && slices.Contains(r.files.roots, kubeservers.K3sSettingsFolder)
+	return r.opts.files == "" && slices.Contains(r.files.roots, kubeservers.K3sSettingsFolder)
 }
 
 // listOtherFiles notes the files of the backup for a job that restores none.
-func (r *backupRestore) listOtherFiles(rev int64) {
-	all, _, _ := r.line.Files(r.c.Context, rev, []string{"/"}) // the data may be readable without them
+func (r *backupRestore) listOtherFiles(ctx context.Context, rev int64) {
+	all, _, _ := r.line.Files(ctx, rev, []string{"/"}) // the data may be readable without them
 	d := k3s.Installed()
 	r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
 		_, err := os.Lstat(path)
@@ -40,13 +41,13 @@ func (r *backupRestore) listOtherFiles(rev int64) {
 	})
 }
 
-func (r *backupRestore) restoreFiles(rev int64) error {
+func (r *backupRestore) restoreFiles(ctx context.Context, rev int64) error {
 	if len(r.files.roots) == 0 {
-		r.listOtherFiles(rev)
+		r.listOtherFiles(ctx, rev)
 		return nil
 	}
 
-	all, _, _ := r.line.Files(r.c.Context, rev, []string{"/"}) // the next call returns the error
+	all, _, _ := r.line.Files(ctx, rev, []string{"/"}) // the next call returns the error
 	if r.restoresK3s() && r.line.HasOnlyOthersFiles() {
 		r.result.warn("the backup has no files of " + r.result.Member + ", so this node gets the k3s settings of " +
 			"another server. Before you install k3s, correct the names and addresses in /etc/rancher/k3s")
@@ -62,21 +63,21 @@ func (r *backupRestore) restoreFiles(rev int64) error {
 			return nil
 		}
 		done = append(done, roots...)
-		if err := r.restoreRoots(rev, roots, all); err != nil {
+		if err := r.restoreRoots(ctx, rev, roots, all); err != nil {
 			return err
 		}
 	}
 }
 
 // restoreRoots writes the files at or below roots. all has the last files of the restored member.
-func (r *backupRestore) restoreRoots(rev int64, roots []string, all archive.Bundle) error {
+func (r *backupRestore) restoreRoots(ctx context.Context, rev int64, roots []string, all archive.Bundle) error {
 	// These must not come from another board, or from a file that was deleted.
 	d := k3s.Installed()
 	ofMember := slices.Concat(d.ServicePaths(), d.OptionalPaths(), []string{d.SecretsKeyFile()})
 	roots = slices.DeleteFunc(roots, func(path string) bool {
-		return !r.c.IsSet("files") && slices.Contains(ofMember, path) && all != nil && len(all.Files(path)) == 0
+		return r.opts.files == "" && slices.Contains(ofMember, path) && all != nil && len(all.Files(path)) == 0
 	})
-	files, missing, err := r.line.Files(r.c.Context, rev, roots)
+	files, missing, err := r.line.Files(ctx, rev, roots)
 	if err != nil {
 		return err
 	}
@@ -86,7 +87,7 @@ func (r *backupRestore) restoreRoots(rev int64, roots []string, all archive.Bund
 	if err := r.removeLeftovers(files, d); err != nil {
 		return err
 	}
-	if !r.c.IsSet("files") {
+	if r.opts.files == "" {
 		missing = d.OtherPaths(missing) // if the data needs k3s's token, warnOfK3s says so
 		r.dropUnwanted(files, d, r.line.Cluster())
 	}
@@ -157,8 +158,8 @@ func (r *backupRestore) dropUnwanted(files archive.Bundle, d k3s.Datastore, clus
 }
 
 // findK3sKeys returns the keys that a k3s server needs for data, as far as the backup has them.
-func (r *backupRestore) findK3sKeys(data k3s.Restored) k3s.Keys {
-	find := func(matches func([]byte) bool) []byte { return r.line.FindFile(r.c.Context, matches) }
+func (r *backupRestore) findK3sKeys(ctx context.Context, data k3s.Restored) k3s.Keys {
+	find := func(matches func([]byte) bool) []byte { return r.line.FindFile(ctx, matches) }
 	return k3s.Installed().FindKeys(data, find)
 }
 

@@ -2,16 +2,14 @@ package restore
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/urfave/cli/v2"
-
 	"limpet/backup"
-	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/copies"
 	"limpet/internal/shell"
 )
@@ -31,18 +29,19 @@ type installCommand struct {
 
 // installCommand returns the command for this restore. member has the settings with which it has opened a bucket.
 func (r *backupRestore) installCommand(member backup.S3, removed ...string) *installCommand {
-	c, source := r.c, cmp.Or(r.source, "PLACE")
-	store, _ := backupplace.BucketSettings(c, member, source) // the next restore reports a bad flag
+	opts := r.opts
+	source := cmp.Or(r.source, "PLACE")
+	store, _ := opts.BucketSettings(member, source) // the next restore reports a bad flag
 	cmd := &installCommand{removed: removed}
 	switch {
 	case !backup.IsBucket(source):
 		source = cmd.lasting(source, "backup")
-	case !c.IsSet("s3-endpoint") && !strings.Contains(source, "endpoint=") && !store.SameStore(backup.DefaultS3()):
+	case !opts.S3.HasEndpoint && !strings.Contains(source, "endpoint=") && !store.SameStore(backup.DefaultS3()):
 		source = backup.FullPlace(source, store)
 	}
 	cmd.restore = shell.New("sh", "install.sh", "--restore-from", source)
 
-	switch file := c.String("recovery-key-file"); {
+	switch file := opts.RecoveryKeyFile; {
 	case len(r.keys) == 0:
 	case file == "", file == "-":
 		cmd.add("--recovery-key-file", cmd.askFor("the recovery key", keyCopy))
@@ -56,13 +55,14 @@ func (r *backupRestore) installCommand(member backup.S3, removed ...string) *ins
 	if r.cluster != "" {
 		cmd.add("--restore-cluster", r.cluster)
 	}
-	for _, name := range []string{"revision", "member"} {
-		if c.IsSet(name) {
-			cmd.add("--restore-"+name, c.String(name))
-		}
+	if opts.hasRevision {
+		cmd.add("--restore-revision", fmt.Sprint(opts.revision))
+	}
+	if opts.member != "" {
+		cmd.add("--restore-member", opts.member)
 	}
 	if backup.IsBucket(source) {
-		cmd.addBucket(c, store.At(source))
+		cmd.addBucket(opts, store.At(source))
 	}
 	return cmd
 }
@@ -70,12 +70,8 @@ func (r *backupRestore) installCommand(member backup.S3, removed ...string) *ins
 func (cmd *installCommand) add(words ...string) { cmd.restore = cmd.restore.With(words...) }
 
 // addBucket passes on what opens a bucket. The uninstaller deletes the member's settings and keys.
-func (cmd *installCommand) addBucket(c *cli.Context, store backup.S3) {
-	for _, name := range []string{"s3-endpoint", "s3-region", "s3-bucket-lookup-type", "s3-insecure", "s3-timeout"} {
-		if c.IsSet(name) {
-			cmd.add("--" + name + "=" + c.String(name))
-		}
-	}
+func (cmd *installCommand) addBucket(opts *backupOptions, store backup.S3) {
+	cmd.add(opts.storeFlags...)
 	if store.SkipVerify {
 		cmd.add("--s3-skip-ssl-verify")
 	}
@@ -85,9 +81,9 @@ func (cmd *installCommand) addBucket(c *cli.Context, store backup.S3) {
 
 	const checkKeys = `sh -c ': ${AWS_ACCESS_KEY_ID:?} ${AWS_SECRET_ACCESS_KEY:?}'`
 	switch {
-	case c.IsSet("s3-credentials-file") && !cmd.removes(store.CredentialsFile):
+	case opts.S3.HasCredentialsFile && !cmd.removes(store.CredentialsFile):
 		cmd.add("--s3-credentials-file=" + store.CredentialsFile)
-	case c.IsSet("s3-secret-key-file") && !cmd.removes(store.SecretKeyFile):
+	case opts.S3.HasSecretKeyFile && !cmd.removes(store.SecretKeyFile):
 		cmd.add("--s3-access-key="+store.AccessKey, "--s3-secret-key-file="+store.SecretKeyFile)
 	case store.SecretKeyFile != "":
 		export := shell.Command{}.Set("AWS_ACCESS_KEY_ID", shell.Literal(store.AccessKey)).

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -27,16 +28,16 @@ type machineRestore struct {
 	config *configRestore
 }
 
-func (r machineRestore) run() error {
+func (r machineRestore) run(ctx context.Context) error {
 	r.cluster = cmp.Or(r.cluster, r.config.doc.Value("cluster-name"))
-	if err := r.chooseLine(); err != nil {
+	if err := r.chooseLine(ctx); err != nil {
 		return err
 	}
-	if err := r.mergeSettings(); err != nil {
+	if err := r.mergeSettings(ctx); err != nil {
 		return err
 	}
 	if newmember.InstallerRestores() && hasWholeMember(r.cfg.DataDir) {
-		return r.runAroundData()
+		return r.runAroundData(ctx)
 	}
 	if err := r.checkDataDir(); err != nil {
 		return err
@@ -48,17 +49,17 @@ func (r machineRestore) run() error {
 	if err := r.config.makeParents(r.cfg.DataDir); err != nil { // the database is built there
 		return err
 	}
-	d, err := r.buildDatabase()
+	d, err := r.buildDatabase(ctx)
 	if err != nil {
 		return err
 	}
-	if err := r.checkSite(&d.Restoring); err != nil {
+	if err := r.checkSite(ctx, &d.Restoring); err != nil {
 		return err
 	}
 
 	isService := newmember.InstallerRestores() && r.config.file == connect.InstalledConfigFile
 	r.files.isNewK3sCard = isService && r.restoresK3s()
-	if err := r.restoreFiles(d.filesRev); err != nil {
+	if err := r.restoreFiles(ctx, d.filesRev); err != nil {
 		return err
 	}
 	if err := r.config.write(); err != nil {
@@ -67,24 +68,25 @@ func (r machineRestore) run() error {
 	if r.old != nil {
 		d.BackupValues = r.old.BackupValues
 	}
-	if err := r.markLostAuth(d); err != nil {
+	if err := r.markLostAuth(ctx, d); err != nil {
 		return err
 	}
-	if err := r.fillDirectory(d); err != nil {
+	if err := r.fillDirectory(ctx, d); err != nil {
 		return err
 	}
 
 	// The configuration file has the backup that the operator wants.
 	r.result.OldBackup = nil
-	setup.WarnOfMemberSettings(r.c, r.config.file) // the settings are the newest, but k3s's files may be older
+	// The settings are the newest, but k3s's files may be older.
+	setup.WarnOfMemberSettings(ctx, r.opts.Err, r.config.file)
 	return r.printResult()
 }
 
 // markLostAuth keeps the member from serving an earlier state without authentication, if the newest one has it. The
 // restored settings are the newest, and so have the ports that relied on it. The check reads all changes since the
 // backup's last full copy, so it is left out for a member whose ports all require certificates, as for k3s.
-func (r machineRestore) markLostAuth(d *builtDatabase) error {
-	ctx, dir := r.c.Context, r.cfg.DataDir
+func (r machineRestore) markLostAuth(ctx context.Context, d *builtDatabase) error {
+	dir := r.cfg.DataDir
 	_, merged, _ := r.config.doc.Read() // writeAndCheckKeys has checked the settings
 	if r.target == (archive.Target{}) || len(settings.OpenClientURLs(&merged)) == 0 {
 		return nil
@@ -104,8 +106,8 @@ func (r machineRestore) markLostAuth(d *builtDatabase) error {
 }
 
 // mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.
-func (r machineRestore) mergeSettings() error {
-	members, replaces, err := r.readMember(true)
+func (r machineRestore) mergeSettings(ctx context.Context) error {
+	members, replaces, err := r.readMember(ctx, true)
 	if err != nil {
 		return err
 	}
@@ -122,7 +124,7 @@ func (r machineRestore) mergeSettings() error {
 	if r.old != nil {
 		r.takeBucketKeys()
 	}
-	if err := r.config.merge(r.old, replaces, r.c.String("from"), r.line.PublicKey()); err != nil {
+	if err := r.config.merge(r.old, replaces, r.opts.place, r.line.PublicKey()); err != nil {
 		return err
 	}
 	r.config.apply(&r.cfg)
@@ -152,7 +154,7 @@ func (r machineRestore) writeAndCheckKeys() error {
 	if err := r.config.writeKeyFiles(r.old); err != nil {
 		return err
 	}
-	if err := r.config.doc.Check(r.c.App.ErrWriter, serverflags.Settings()); err != nil {
+	if err := r.config.doc.Check(r.opts.Err, serverflags.Settings()); err != nil {
 		return fmt.Errorf("the member could not start with the restored settings: %w", err)
 	}
 	return nil
@@ -160,9 +162,9 @@ func (r machineRestore) writeAndCheckKeys() error {
 
 // checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for
 // the installed service: files in another directory harm nothing, and the member looks again when it starts.
-func (r machineRestore) checkSite(restoring *server.Restoring) error {
+func (r machineRestore) checkSite(ctx context.Context, restoring *server.Restoring) error {
 	restoring.Site.IsTrial = r.config.isTrial()
-	c, cfg := r.c, r.cfg
+	cfg := r.cfg
 	flags := r.config.doc.Flags()
 	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
 	if urls := flags["listen-peer-urls"]; urls != "" {
@@ -170,12 +172,12 @@ func (r machineRestore) checkSite(restoring *server.Restoring) error {
 	}
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
-	err := checkSite(c, cfg, restoring)
+	err := checkSite(ctx, r.opts.options, cfg, restoring)
 	isForService := newmember.InstallerStarts() || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
 			"or see limpet help restore/rehearse-a-restore")
-		return c.Context.Err()
+		return ctx.Err()
 	}
 	return err
 }
@@ -190,7 +192,7 @@ func (r machineRestore) explainSettings(members []archive.Settings) {
 		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
 			"back before you start it: /var/lib/rancher/k3s/server/token")
 	}
-	if len(members) > 1 && !r.c.IsSet("member") {
+	if len(members) > 1 && r.opts.member == "" {
 		r.result.note(fmt.Sprintf("the backup has the settings of %s; using those of %s (--member chooses others)",
 			memberNames(members), printer.Printable(r.old.Name)))
 	}

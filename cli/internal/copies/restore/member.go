@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -40,13 +41,13 @@ func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsN
 
 // lastLine returns the cluster that has replaced all others by restores, or nil. A cluster without any change does not
 // count, since its restore may have been a trial, unless this node is in it.
-func (r *backupRestore) lastLine() *archive.Line {
+func (r *backupRestore) lastLine(ctx context.Context) *archive.Line {
 	lines := r.place.Lines
 	if len(lines) == 1 {
 		return lines[0]
 	}
 
-	last, err := archive.Last(r.c.Context, lines)
+	last, err := archive.Last(ctx, lines)
 	if err != nil {
 		return nil
 	}
@@ -62,9 +63,11 @@ func (r *backupRestore) lastLine() *archive.Line {
 
 // readMember chooses the member to restore, and sets r.old. Unreadable settings are only a warning, unless isNeeded.
 // It returns the settings of all members, and the result replaces of chooseMember.
-func (r *backupRestore) readMember(isNeeded bool) (all []archive.Settings, replaces bool, _ error) {
-	all, problems, err := r.line.Settings(r.c.Context)
-	needsSettings := isNeeded || r.c.IsSet("member")
+func (r *backupRestore) readMember(
+	ctx context.Context, isNeeded bool,
+) (all []archive.Settings, replaces bool, _ error) {
+	all, problems, err := r.line.Settings(ctx)
+	needsSettings := isNeeded || r.opts.member != ""
 	if err != nil && needsSettings {
 		return nil, false, err
 	}
@@ -76,12 +79,12 @@ func (r *backupRestore) readMember(isNeeded bool) (all []archive.Settings, repla
 	}
 
 	switch {
-	case len(all) == 0 && r.c.IsSet("member"):
+	case len(all) == 0 && r.opts.member != "":
 		return nil, false, errors.New("--member is given, but the backup has no member settings")
 	case len(all) == 0:
 		return nil, false, nil
 	}
-	old, replaces, err := describeThisMachine().chooseMember(all, r.c.String("member"))
+	old, replaces, err := describeThisMachine().chooseMember(all, r.opts.member)
 	if err != nil {
 		return nil, false, err
 	}

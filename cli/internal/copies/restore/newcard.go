@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -37,7 +38,7 @@ func (r nodeRestore) reinstallAdvice(uninstall string) string {
 // checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s
 // could not start here, and the backup has the files for that. Otherwise the data alone may be what the user wants.
 // It returns the k3s token of the data if k3s is not installed yet, and could not start without that token.
-func (r nodeRestore) checkNewCard(data k3s.Restored) (missingToken []byte, _ error) {
+func (r nodeRestore) checkNewCard(ctx context.Context, data k3s.Restored) (missingToken []byte, _ error) {
 	b := r.board
 	uninstall := b.Service.UninstallLine(&b.Config)
 	own := strings.Fields(b.cluster + " " + b.origin.Earlier)
@@ -49,11 +50,11 @@ func (r nodeRestore) checkNewCard(data k3s.Restored) (missingToken []byte, _ err
 
 	d := k3s.Installed()
 	var token []byte
-	if !r.c.Bool("force") && d.IsOfOtherCluster(data.Bootstrap) {
-		token = r.line.FindFile(r.c.Context, data.Accepts)
+	if !r.opts.force && d.IsOfOtherCluster(data.Bootstrap) {
+		token = r.line.FindFile(ctx, data.Accepts)
 	}
 	if token != nil {
-		if d.HasServer() || !r.c.Bool("yes") {
+		if d.HasServer() || !r.opts.SaysYes {
 			return nil, fmt.Errorf("%sTo replace only the data, on which k3s would not start, add --force. "+
 				"Nothing was changed", advice)
 		}
@@ -62,18 +63,18 @@ func (r nodeRestore) checkNewCard(data k3s.Restored) (missingToken []byte, _ err
 		}
 	}
 	if b.Config.Backup.Place == "" {
-		_, _ = fmt.Fprint(r.c.App.ErrWriter, "warning: ", advice)
+		_, _ = fmt.Fprint(r.opts.Err, "warning: ", advice)
 	}
 	return missingToken, nil
 }
 
 // addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces only the token
 // that install.sh has prepared.
-func (r nodeRestore) addK3sFiles(token []byte, rev int64) {
+func (r nodeRestore) addK3sFiles(ctx context.Context, token []byte, rev int64) {
 	r.files.roots = []string{kubeservers.K3sSettingsFolder}
 	printed := len(r.result.SettingsWarnings)
 	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
-	err := errors.Join(k3s.WriteInstallToken(string(token)), r.restoreFiles(rev))
+	err := errors.Join(k3s.WriteInstallToken(string(token)), r.restoreFiles(ctx, rev))
 	if err != nil {
 		text = "warning: the k3s files were not restored: " + err.Error()
 	}
@@ -81,7 +82,7 @@ func (r nodeRestore) addK3sFiles(token []byte, rev int64) {
 	for _, warning := range r.result.SettingsWarnings[printed:] {
 		text += "\nwarning: " + warning
 	}
-	_, _ = fmt.Fprintln(r.c.App.ErrWriter, text)
+	_, _ = fmt.Fprintln(r.opts.Err, text)
 }
 
 // removeLeftovers deletes the generated files that the uninstallers of limpet and k3s leave, if files has others.

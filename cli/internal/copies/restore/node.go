@@ -21,27 +21,27 @@ type nodeRestore struct {
 	board *board
 }
 
-func (r nodeRestore) run() error {
+func (r nodeRestore) run(ctx context.Context) error {
 	r.cluster = cmp.Or(r.cluster, r.board.Config.ClusterName)
 	r.files.keepsPresent = true
-	if err := r.chooseOwnLine(); err != nil {
+	if err := r.chooseOwnLine(ctx); err != nil {
 		return err
 	}
-	if _, _, err := r.readMember(false); err != nil {
+	if _, _, err := r.readMember(ctx, false); err != nil {
 		return err
 	}
-	d, err := r.buildDatabase()
+	d, err := r.buildDatabase(ctx)
 	if err != nil {
 		return err
 	}
-	r.warnIfBehind()
-	r.listOtherFiles(d.filesRev)
+	r.warnIfBehind(ctx)
+	r.listOtherFiles(ctx, d.filesRev)
 
 	data := readK3sData(d.Database, r.result.warn)
 	if k3s.Installed().HasServer() {
-		r.board.k3sKeys = r.findK3sKeys(data)
+		r.board.k3sKeys = r.findK3sKeys(ctx, data)
 	}
-	missingK3sToken, err := r.checkNewCard(data)
+	missingK3sToken, err := r.checkNewCard(ctx, data)
 	if err != nil {
 		return err
 	}
@@ -51,48 +51,48 @@ func (r nodeRestore) run() error {
 
 	var source strings.Builder
 	r.print(&source, "read")
-	restored, err := r.board.makeMember(r.c, r.cfg, d.Restoring, source.String()) // it asks first
+	restored, err := r.board.makeMember(ctx, r.opts.options, r.cfg, d.Restoring, source.String()) // it asks first
 	if err != nil {
 		return err
 	}
 	r.result.Restored = &restored
 	if missingK3sToken != nil {
-		r.addK3sFiles(missingK3sToken, d.filesRev)
+		r.addK3sFiles(ctx, missingK3sToken, d.filesRev)
 	}
 
-	if r.c.String("output") == "json" {
-		return printer.JSON(r.c.App.Writer, r.result)
+	if r.opts.IsJSON {
+		return printer.JSON(r.opts.Out, r.result)
 	}
-	return printRestored(r.c, r.cfg, restored, true)
+	return printRestored(r.opts.options, r.cfg, restored, r.board)
 }
 
 // chooseOwnLine is chooseLine, but refuses another cluster unless a source, --cluster or the cluster's name has chosen
 // it. The member's own backup may be missing from a shared place.
-func (r nodeRestore) chooseOwnLine() error {
+func (r nodeRestore) chooseOwnLine(ctx context.Context) error {
 	isChosen := r.source != "" || r.cluster != ""
 	if isChosen || r.board.cluster == "" {
-		return r.chooseLine()
+		return r.chooseLine(ctx)
 	}
 
-	if err := r.openPlace(); err != nil {
+	if err := r.openPlace(ctx); err != nil {
 		return err
 	}
-	line := r.lastLine()
+	line := r.lastLine(ctx)
 	if line == nil || !backupplace.IsOf(line, r.board.cluster) {
 		return fmt.Errorf("this node is in cluster %s, and its backup destination has backups of other clusters; "+
 			"choose one with --cluster:%s", r.board.cluster, backupplace.LinesText(r.place.Lines))
 	}
-	return r.useLine(line)
+	return r.useLine(ctx, line)
 }
 
 // warnIfBehind warns if the newest state of the backup is restored, and the running member has a newer one.
-func (r nodeRestore) warnIfBehind() {
+func (r nodeRestore) warnIfBehind(ctx context.Context) {
 	moment := r.result.From
 	if moment.Revision != moment.Newest || !backupplace.IsOf(r.line, r.board.cluster) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(r.c.Context, reportTimeout)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	report, err := r.board.Report(ctx)
 	if err == nil && report.Revision > moment.Newest {

@@ -1,9 +1,8 @@
 package restore
 
 import (
+	"context"
 	"fmt"
-
-	"github.com/urfave/cli/v2"
 
 	"limpet/internal/site"
 	"limpet/server"
@@ -11,12 +10,12 @@ import (
 
 // checkSite refuses a restore on a machine whose site still has a cluster, unless --force is given. It then adds to
 // r.Site that the restored member does not yield to that cluster. A rehearsal needs no check.
-func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
+func checkSite(ctx context.Context, opts *options, cfg server.Config, r *server.Restoring) error {
 	origin := &r.Site
 	if origin.IsTrial {
 		return nil
 	}
-	sight, _, err := server.LookAtSite(c.Context, cfg, r.Database)
+	sight, _, err := server.LookAtSite(ctx, cfg, r.Database)
 	if err != nil {
 		return err
 	}
@@ -33,10 +32,10 @@ func checkSite(c *cli.Context, cfg server.Config, r *server.Restoring) error {
 			running = append(running, found)
 		}
 	}
-	if c.Bool("force") {
+	if opts.force {
 		for _, found := range running {
 			origin.Overrule(found.ID)
-			_, _ = fmt.Fprintf(c.App.ErrWriter, "warning: cluster %s keeps running on %s until you run this there: "+
+			_, _ = fmt.Fprintf(opts.Err, "warning: cluster %s keeps running on %s until you run this there: "+
 				"sudo limpet member rejoin\n", found.ID, found.Names())
 		}
 		return nil

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -13,7 +14,6 @@ import (
 	"limpet/backup"
 	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
-	"limpet/cli/internal/copies"
 	"limpet/cli/internal/copies/newmember"
 	"limpet/cli/internal/copies/snapshotplace"
 	"limpet/cli/internal/k3s"
@@ -36,7 +36,8 @@ func restoreFlags() []cli.Flag {
 		newmember.ServerFlag("initial-cluster", "all members that are restored from this snapshot, as name=url "+
 			"(default: only this one)"),
 		&cli.StringFlag{Name: "initial-cluster-token", Usage: "name of the cluster, the same for all members", Value: def.InitialClusterToken, EnvVars: serverflags.EnvVars("initial-cluster-token")},
-		newmember.ServerFlag("initial-advertise-peer-urls", "this member's peer URLs (default: those in --initial-cluster)"),
+		newmember.ServerFlag("initial-advertise-peer-urls",
+			"this member's peer URLs (default: those in --initial-cluster)"),
 		newmember.ServerFlag("token", "the cluster's secret; LIMPET_TOKEN and --token-file are safer "+
 			"(default: set at the first start, as for a new cluster)"),
 		newmember.ServerFlag("token-file", "file that holds the token"),
@@ -65,55 +66,58 @@ func SnapshotCommand(version string) *cli.Command {
 			"--initial-cluster, as with etcd. Once the cluster runs, do not restore a member again: the\n" +
 			"others would refuse it. Instead, start that member with an empty data directory, so that it\n" +
 			"joins the cluster.\n\n" +
-			"The command also imports etcd snapshots, including k3s's zip files.\n\n" + snapshotplace.LatestRule + "\n" +
+			"The command also imports etcd snapshots, including k3s's zip files.\n\n" +
+			snapshotplace.LatestRule + "\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet backup.db\n" +
 			"    limpet snapshot restore --data-dir /var/lib/limpet --place /mnt/usb latest",
 		Flags: restoreFlags(),
 		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
-			return restoreFile(c, newmember.ReadOptions(c, version).Config, args[0], nil)
+			return restoreFile(c.Context, readOptions(c, version), args[0], nil)
 		}),
 	}
 }
 
 // restoreFile restores a snapshot, or the database of etcd or k3s. b may be nil.
-func restoreFile(c *cli.Context, cfg server.Config, name string, b *board) error {
+func restoreFile(ctx context.Context, opts *options, name string, b *board) error {
+	cfg := opts.Config
 	if cfg.DataDir == "" {
-		return noDataDirError(c)
+		return noDataDirError(opts)
 	}
-	with := func(c *cli.Context, name string, do snapshotplace.Func) error {
-		return snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToRestore).WithDatabase(c.Context, name, do)
-	}
+
+	with := opts.snapshots.WithDatabase
 	if isKine(name) {
-		with = withKine
+		with = opts.withKine
 	}
-	return with(c, name, func(title string, contents *backup.Contents, d *backup.Database) error {
-		if !contents.Hashed && !c.Bool("skip-hash-check") {
+	return with(ctx, name, func(title string, contents *backup.Contents, d *backup.Database) error {
+		if !contents.Hashed && !opts.skipsHashCheck {
 			return fmt.Errorf("%s has no hash, so it cannot be checked: give a file from limpet or etcdctl snapshot "+
 				"save; if you trust the file, such as the limpet.db of a stopped member, add --skip-hash-check", title)
 		}
-		warn := func(text string) { _, _ = fmt.Fprintln(c.App.ErrWriter, "warning:", text) }
+		warn := func(text string) { _, _ = fmt.Fprintln(opts.Err, "warning:", text) }
 		if text := k3s.Installed().RestoreWarning(readK3sData(d.Path, warn), k3s.Keys{}); text != "" {
 			warn(text)
 		}
-		restoring := newmember.ReadOptions(c, "").Restoring(c.Context, d.Path)
-		searchSnapshotPlaces(c, restoring.Earlier, name, title, contents.Revision)
+		restoring := opts.Restoring(ctx, d.Path)
+		searchSnapshotPlaces(opts, restoring.Earlier, name, title, contents.Revision)
 		restoring.Tail, restoring.From = d.Tail, contents.Cluster
 		restoring.IsChecked = true
-		out, err := b.makeMember(c, cfg, restoring, fmt.Sprintf("read revision %d from %s\n", contents.Revision, title))
+
+		source := fmt.Sprintf("read revision %d from %s\n", contents.Revision, title)
+		out, err := b.makeMember(ctx, opts, cfg, restoring, source)
 		if err != nil {
 			return err
 		}
-		if c.String("output") == "json" {
-			return printer.JSON(c.App.Writer, out)
+		if opts.IsJSON {
+			return printer.JSON(opts.Out, out)
 		}
-		return printRestored(c, cfg, out, b != nil)
+		return printRestored(opts, cfg, out, b)
 	})
 }
 
 // searchSnapshotPlaces adds the place that a snapshot comes from to earlier. arg is the argument that names the
 // snapshot, location is where it was found, and rev is its revision.
-func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location string, rev int64) {
-	place, err := snapshotplace.NewFinder(c, copies.ReadOptions(c), snapshotplace.ToRestore).Default()
+func searchSnapshotPlaces(opts *options, earlier *server.Earlier, arg, location string, rev int64) {
+	place, err := opts.snapshots.Default()
 	if err == nil && place != nil { // a FILE needs no place
 		earlier.Snapshots = append(earlier.Snapshots, place)
 	}
@@ -129,12 +133,12 @@ func searchSnapshotPlaces(c *cli.Context, earlier *server.Earlier, arg, location
 	}
 }
 
-// printRestored prints the result, and what to do next.
-func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStarted bool) error {
-	w := c.App.Writer
+// printRestored prints the result, and what to do next. b may be nil.
+func printRestored(opts *options, cfg server.Config, r server.Restored, b *board) error {
+	w := opts.Out
 	_, _ = fmt.Fprintf(w, "%s is now member %s of the new cluster %s, at revision %d\n", cfg.DataDir, r.MemberID, r.ClusterID, r.Revision)
 	newmember.PrintNotes(w, r.Notes, r.Warnings)
-	if isCopy(c, cfg.DataDir) {
+	if isCopy(opts, cfg.DataDir) {
 		_, err := io.WriteString(w, "This is a copy. The member on this node and its cluster are unchanged.\n")
 		return err
 	}
@@ -146,7 +150,7 @@ func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStart
 	for _, name := range slices.Sorted(maps.Keys(r.OldBackup)) {
 		_, _ = fmt.Fprintf(w, "  --%s=%s\n", name, shell.Word(r.OldBackup[name]))
 	}
-	if isStarted {
+	if b != nil { // it has started the member
 		return nil
 	}
 	_, _ = io.WriteString(w, newmember.RestartClientsText)
@@ -173,10 +177,9 @@ func printRestored(c *cli.Context, cfg server.Config, r server.Restored, isStart
 	return err
 }
 
-// isCopy reports whether limpet restore has filled a directory that the installed member does not use. limpet snapshot
-// restore never makes a copy: as with etcdutl, users restore into a new directory, and then point the member at it.
-func isCopy(c *cli.Context, dir string) bool {
-	if cmdline.CommandPath(c) != "limpet restore" || c.IsSet("config-file") {
+// isCopy reports whether limpet restore has filled a directory that the installed member does not use.
+func isCopy(opts *options, dir string) bool {
+	if !opts.mayBeCopy {
 		return false
 	}
 	node, _ := change.FindNode() // without readable settings, the directory may be the member's

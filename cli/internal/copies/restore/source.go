@@ -2,10 +2,9 @@ package restore
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
-
-	"github.com/urfave/cli/v2"
 
 	"limpet/backup"
 	"limpet/cli/internal/copies/newmember"
@@ -38,9 +37,9 @@ func isKine(file string) bool {
 	return bytes.HasPrefix(head, []byte("SQLite format 3")) && bytes.HasSuffix(head, make([]byte, 4))
 }
 
-// withKine is snapshotplace.WithDatabase for the SQLite file of k3s.
-func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
-	folder, err := workdir.Open(c.String("data-dir"), c.String("temp-dir"), file)
+// withKine is Finder.WithDatabase for the SQLite file of k3s.
+func (opts *options) withKine(ctx context.Context, file string, do snapshotplace.Func) (err error) {
+	folder, err := workdir.Open(opts.DataDir, opts.TempDir, file)
 	if err != nil {
 		return err
 	}
@@ -50,12 +49,12 @@ func withKine(c *cli.Context, file string, do snapshotplace.Func) (err error) {
 		return err
 	}
 	progress, done := workdir.ShowProgress(os.Stderr)
-	s, err := workdir.Copying{}.Copy(c.Context, src, folder.Database(), progress)
+	s, err := workdir.Copying{}.Copy(ctx, src, folder.Database(), progress)
 	done()
 	if err := errors.Join(err, src.Close()); err != nil {
 		return err
 	}
-	newmember.PrintNotes(c.App.ErrWriter, s.Notes, nil)
+	newmember.PrintNotes(opts.Err, s.Notes, nil)
 	// The import has compared the hashes of both sides.
 	return do(file, &backup.Contents{Hashed: true, Revision: s.Revision}, &backup.Database{Path: folder.Database()})
 }

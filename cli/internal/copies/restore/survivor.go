@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,7 +20,7 @@ func hasWholeMember(dir string) bool {
 
 // runAroundData restores everything but the data, which is on a disk that has outlived the system's. The member keeps
 // its ID and its place in the cluster. Only install.sh gets this job, since it has checked that no service runs.
-func (r machineRestore) runAroundData() error {
+func (r machineRestore) runAroundData(ctx context.Context) error {
 	if err := r.checkSurvivor(); err != nil {
 		return err
 	}
@@ -28,13 +29,13 @@ func (r machineRestore) runAroundData() error {
 		return err
 	}
 	r.files.keepsPresent = true
-	if err := r.restoreFiles(0); err != nil {
+	if err := r.restoreFiles(ctx, 0); err != nil {
 		return err
 	}
 	if err := r.config.write(); err != nil {
 		return err
 	}
-	if err := r.restoreSecretsKey(); err != nil {
+	if err := r.restoreSecretsKey(ctx); err != nil {
 		return err
 	}
 	if err := change.TakeOverData(r.config.owner, r.cfg.DataDir, r.cfg.WALDir); err != nil {
@@ -58,7 +59,7 @@ func (r machineRestore) checkSurvivor() error {
 		remedy = "omit --at, --rev and an empty --backup"
 	case strings.TrimLeft(id.ClusterID, "0") != strings.TrimLeft(cluster, "0"):
 		remedy = "choose its backup with --cluster " + strings.TrimLeft(id.ClusterID, "0")
-	case r.old != nil && fmt.Sprintf("%x", r.old.Member) != member && !r.c.IsSet("member"):
+	case r.old != nil && fmt.Sprintf("%x", r.old.Member) != member && r.opts.member == "":
 		remedy = "choose its settings with --member " + member
 	default:
 		return nil
@@ -69,11 +70,11 @@ func (r machineRestore) checkSurvivor() error {
 
 // restoreSecretsKey searches the files of all servers for a missing key that the surviving Secrets need. It reads
 // the database without its write-ahead log, so it may fail. limpet k3s setup then reports the missing key.
-func (r machineRestore) restoreSecretsKey() error {
+func (r machineRestore) restoreSecretsKey(ctx context.Context) error {
 	d := k3s.Installed()
 	if _, err := os.Stat(d.SecretsKeyFile()); err == nil || !r.restoresK3s() {
 		return nil
 	}
 	data := readK3sData(filepath.Join(r.cfg.DataDir, datadir.DatabaseFile), func(string) {})
-	return r.writeK3sKeys(k3s.Keys{Secrets: r.findK3sKeys(data).Secrets})
+	return r.writeK3sKeys(k3s.Keys{Secrets: r.findK3sKeys(ctx, data).Secrets})
 }
