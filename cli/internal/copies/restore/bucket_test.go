@@ -48,7 +48,7 @@ func TestRestoreCopiesTheFilesOfABucket(t *testing.T) {
 		c.Wipe()
 		c.Write("home/keys", row.content)
 		c.Write("home/ca.crt", ca)
-		c.MustRun(machineJob + ownersCA + row.flags)
+		c.MustRun(machineLine + ownersCA + row.flags)
 		c.Must(os.RemoveAll(c.Path("home")))
 
 		config, secret := c.Read("etc/kitchen/config.yaml"), c.Read("etc/kitchen/s3-secret-key")
@@ -71,7 +71,7 @@ func TestRestoreKeepsACredentialsFileOfTheMember(t *testing.T) {
 	file := c.Write("etc/renewed", credentials)
 	c.Write("etc/kitchen/config.yaml", "s3-credentials-file: "+file+"\n")
 
-	c.MustRun(machineJob + ownersCA + "--s3-credentials-file " + file)
+	c.MustRun(machineLine + ownersCA + "--s3-credentials-file " + file)
 	if got := c.Setting("s3-credentials-file"); got != file {
 		t.Errorf("got the setting %q, want %q", got, file)
 	}

@@ -19,6 +19,7 @@ import (
 
 // fileRules says which files of the backup a job restores.
 type fileRules struct {
+	revision     int64 // 0: the newest files, which may be ahead of the segments
 	roots        []string
 	own          []string // the job writes these itself
 	keepsPresent bool     // the files of a present member are newer than the backup
@@ -31,8 +32,8 @@ func (r *backupRestore) restoresK3s() bool {
 }
 
 // listOtherFiles notes the files of the backup for a job that restores none.
-func (r *backupRestore) listOtherFiles(ctx context.Context, rev int64) {
-	all, _, _ := r.line.Files(ctx, rev, []string{"/"}) // the data may be readable without them
+func (r *backupRestore) listOtherFiles(ctx context.Context) {
+	all, _, _ := r.line.Files(ctx, r.files.revision, []string{"/"}) // the data may be readable without them
 	d := k3s.Installed()
 	r.result.OtherFiles = slices.DeleteFunc(all.Files("/"), func(path string) bool {
 		_, err := os.Lstat(path)
@@ -41,13 +42,13 @@ func (r *backupRestore) listOtherFiles(ctx context.Context, rev int64) {
 	})
 }
 
-func (r *backupRestore) restoreFiles(ctx context.Context, rev int64) error {
+func (r *backupRestore) restoreFiles(ctx context.Context) error {
 	if len(r.files.roots) == 0 {
-		r.listOtherFiles(ctx, rev)
+		r.listOtherFiles(ctx)
 		return nil
 	}
 
-	all, _, _ := r.line.Files(ctx, rev, []string{"/"}) // the next call returns the error
+	all, _, _ := r.line.Files(ctx, r.files.revision, []string{"/"}) // the next call returns the error
 	if r.restoresK3s() && r.line.HasOnlyOthersFiles() {
 		r.result.warn("the backup has no files of " + r.result.Member + ", so this node gets the k3s settings of " +
 			"another server. Before you install k3s, correct the names and addresses in /etc/rancher/k3s")
@@ -63,21 +64,21 @@ func (r *backupRestore) restoreFiles(ctx context.Context, rev int64) error {
 			return nil
 		}
 		done = append(done, roots...)
-		if err := r.restoreRoots(ctx, rev, roots, all); err != nil {
+		if err := r.restoreRoots(ctx, roots, all); err != nil {
 			return err
 		}
 	}
 }
 
 // restoreRoots writes the files at or below roots. all has the last files of the restored member.
-func (r *backupRestore) restoreRoots(ctx context.Context, rev int64, roots []string, all archive.Bundle) error {
+func (r *backupRestore) restoreRoots(ctx context.Context, roots []string, all archive.Bundle) error {
 	// These must not come from another board, or from a file that was deleted.
 	d := k3s.Installed()
 	ofMember := slices.Concat(d.ServicePaths(), d.OptionalPaths(), []string{d.SecretsKeyFile()})
 	roots = slices.DeleteFunc(roots, func(path string) bool {
 		return r.opts.files == "" && slices.Contains(ofMember, path) && all != nil && len(all.Files(path)) == 0
 	})
-	files, missing, err := r.line.Files(ctx, rev, roots)
+	files, missing, err := r.line.Files(ctx, r.files.revision, roots)
 	if err != nil {
 		return err
 	}

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	machineJob = "restore --from PLACE --config-file CONFIG "
-	k3sToken   = "K10abc::server:old:pw\n"
+	machineLine = "restore --from PLACE --config-file CONFIG "
+	k3sToken    = "K10abc::server:old:pw\n"
 )
 
 // TestRefusalsChangeNothing has a row for each refusal of each job. The destination has three sites.
@@ -67,9 +67,9 @@ func TestRefusalsChangeNothing(t *testing.T) {
 	}
 
 	const (
-		filesJob     = "restore PLACE --cluster berlin --files "
-		directoryJob = "restore PLACE --cluster berlin --data-dir DATA "
-		berlinJob    = machineJob + "--cluster berlin "
+		filesLine     = "restore PLACE --cluster berlin --files "
+		directoryLine = "restore PLACE --cluster berlin --data-dir DATA "
+		berlinLine    = machineLine + "--cluster berlin "
 	)
 	type given []func()
 	for _, row := range []struct {
@@ -77,29 +77,29 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		line, want string
 	}{
 		{nil, "restore PLACE PLACE", "takes one source"},
-		{nil, directoryJob + "--owner nobody", "--owner needs --config-file"},
-		{nil, directoryJob + "--at 1m --rev 2", "both given"},
-		{nil, directoryJob + "--rev 0", "1 or more"},
-		{nil, directoryJob + "--at never", "--at"},
+		{nil, directoryLine + "--owner nobody", "--owner needs --config-file"},
+		{nil, directoryLine + "--at 1m --rev 2", "both given"},
+		{nil, directoryLine + "--rev 0", "1 or more"},
+		{nil, directoryLine + "--at never", "--at"},
 		{nil, "restore latest --data-dir DATA --rev 2", "needs a continuous backup"},
 
 		{nil, "restore PLACE", "needs --data-dir"},
-		{nil, filesJob + "ROOT/srv --at 1m", "needs --data-dir"},
-		{nil, filesJob + "ROOT/none", "has no files at"},
-		{nil, filesJob + "ROOT/srv --member other", "has the settings of board"},
+		{nil, filesLine + "ROOT/srv --at 1m", "needs --data-dir"},
+		{nil, filesLine + "ROOT/none", "has no files at"},
+		{nil, filesLine + "ROOT/srv --member other", "has the settings of board"},
 		{nil, "restore PLACE --files ROOT/srv", "choose one with --cluster"},
-		{given{otherShop}, filesJob + "ROOT/srv", "move it away first"},
-		{given{noKey}, filesJob + "ROOT/srv", "recovery key"},
+		{given{otherShop}, filesLine + "ROOT/srv", "move it away first"},
+		{given{noKey}, filesLine + "ROOT/srv", "recovery key"},
 
 		{nil, "restore ROOT --data-dir DATA", "has no continuous backup"},
 		{nil, "restore PLACE --data-dir DATA", "choose one with --cluster"},
 		{nil, "restore PLACE --data-dir DATA --cluster rome", "no backup of cluster rome"},
-		{nil, directoryJob + "--at 2999-01-01", "The backup has:"},
-		{nil, directoryJob + "--rev 99", "it has:"},
-		{nil, directoryJob + "--files ROOT/srv --token short", "token"},
-		{given{noKey}, directoryJob, "recovery key"},
-		{given{survived}, directoryJob, "already"},
-		{given{otherShop}, directoryJob + "--files ROOT/srv", "move it away first"},
+		{nil, directoryLine + "--at 2999-01-01", "The backup has:"},
+		{nil, directoryLine + "--rev 99", "it has:"},
+		{nil, directoryLine + "--files ROOT/srv --token short", "token"},
+		{given{noKey}, directoryLine, "recovery key"},
+		{given{survived}, directoryLine, "already"},
+		{given{otherShop}, directoryLine + "--files ROOT/srv", "move it away first"},
 
 		{given{installed}, "restore", "--yes to replace"},
 		{given{installed, noRoot}, "restore --yes", "sudo to replace"},
@@ -111,23 +111,23 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		{given{installed, without("cluster-name")}, "restore --yes", "has backups of other clusters"},
 		{given{installed, newMember, types("yes")}, "restore --cluster paris", "from another installation"},
 
-		{nil, machineJob, "choose one with --cluster"},
-		{nil, berlinJob + "-- more", "give only flags"},
-		{nil, berlinJob + "--owner no-such-user", "--owner"},
-		{nil, berlinJob + "--member other", "has the settings of board"},
-		{nil, berlinJob + "--rev 99", "it has:"},
-		{nil, berlinJob + "--data-dir ROOT/etc/tls", "in its data directory"},
-		{nil, berlinJob + "-- --snapshot-schedule never", "could not start with the restored settings"},
-		{nil, machineJob + "--cluster oslo", "the backup is not encrypted"},
-		{given{runsElsewhere}, berlinJob + "-- --listen-peer-urls http://127.0.0.1:1", "no restore is needed"},
-		{given{noKey}, berlinJob, "recovery key"},
-		{given{otherShop}, berlinJob, "move it away first"},
-		{given{installed}, berlinJob, "already"},
-		{given{has("etc/kitchen/config.yaml", "a: [")}, berlinJob, "config.yaml"},
+		{nil, machineLine, "choose one with --cluster"},
+		{nil, berlinLine + "-- more", "give only flags"},
+		{nil, berlinLine + "--owner no-such-user", "--owner"},
+		{nil, berlinLine + "--member other", "has the settings of board"},
+		{nil, berlinLine + "--rev 99", "it has:"},
+		{nil, berlinLine + "--data-dir ROOT/etc/tls", "in its data directory"},
+		{nil, berlinLine + "-- --snapshot-schedule never", "could not start with the restored settings"},
+		{nil, machineLine + "--cluster oslo", "the backup is not encrypted"},
+		{given{runsElsewhere}, berlinLine + "-- --listen-peer-urls http://127.0.0.1:1", "no restore is needed"},
+		{given{noKey}, berlinLine, "recovery key"},
+		{given{otherShop}, berlinLine, "move it away first"},
+		{given{installed}, berlinLine, "already"},
+		{given{has("etc/kitchen/config.yaml", "a: [")}, berlinLine, "config.yaml"},
 
-		{given{survived}, berlinJob + "--rev 2", "omit --at, --rev"},
-		{given{survived}, machineJob + "--cluster paris", "choose its backup with --cluster"},
-		{given{survived}, berlinJob + "-- --snapshot-schedule never", "could not start with the restored settings"},
+		{given{survived}, berlinLine + "--rev 2", "omit --at, --rev"},
+		{given{survived}, machineLine + "--cluster paris", "choose its backup with --cluster"},
+		{given{survived}, berlinLine + "-- --snapshot-schedule never", "could not start with the restored settings"},
 	} {
 		t.Run(row.line, func(t *testing.T) {
 			c.Use(t)
@@ -156,7 +156,7 @@ func TestEachJob(t *testing.T) {
 
 	c.Must(os.RemoveAll(c.Path("etc")), os.RemoveAll(c.Path("srv")))
 	t.Setenv("INSTALL_LIMPET_STEP", "restore")
-	wantTexts(t, c.MustRun(machineJob), "has survived, and was kept")
+	wantTexts(t, c.MustRun(machineLine), "has survived, and was kept")
 	wantFiles()
 	c.WantValue("a", "new")
 
@@ -165,7 +165,7 @@ func TestEachJob(t *testing.T) {
 	wantFiles()
 
 	c.Wipe()
-	wantTexts(t, c.MustRun(machineJob), "restored revision 3 ")
+	wantTexts(t, c.MustRun(machineLine), "restored revision 3 ")
 	wantFiles()
 	c.WantServiceLog()
 

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,82 +16,59 @@ import (
 	"limpet/internal/member/authmark"
 	"limpet/internal/member/settings"
 	"limpet/safefile"
-	"limpet/server"
 	"limpet/sqlstore"
 )
 
-// machineRestore rebuilds a member with its settings, keys and files. It is the job of --config-file, which install.sh
-// gives.
-type machineRestore struct {
-	*backupRestore
-	config *configRestore
+// machineRestore has the steps that only machineJob and survivorJob have. install.sh gives their --config-file.
+type machineRestore struct{ *backupRestore }
+
+// inspectDisk finds out what install.sh restores onto. Only install.sh gets survivorJob, since it has checked that no
+// service runs.
+func (r machineRestore) inspectDisk(context.Context) error {
+	switch {
+	case !newmember.InstallerRestores():
+	case hasWholeMember(r.cfg.DataDir):
+		r.job = survivorJob
+		r.files.keepsPresent = true
+	case r.config.file == connect.InstalledConfigFile:
+		r.files.isNewK3sCard = r.restoresK3s()
+	}
+	return nil
 }
 
-func (r machineRestore) run(ctx context.Context) error {
-	r.cluster = cmp.Or(r.cluster, r.config.doc.Value("cluster-name"))
-	if err := r.chooseLine(ctx); err != nil {
-		return err
-	}
-	if err := r.mergeSettings(ctx); err != nil {
-		return err
-	}
-	if newmember.InstallerRestores() && hasWholeMember(r.cfg.DataDir) {
-		return r.runAroundData(ctx)
-	}
-	if err := r.checkDataDir(); err != nil {
-		return err
-	}
+// makeParents makes the directory in which the database is built.
+func (r machineRestore) makeParents(context.Context) error {
+	return r.config.makeParents(r.cfg.DataDir)
+}
 
-	if err := r.writeAndCheckKeys(); err != nil {
-		return err
-	}
-	if err := r.config.makeParents(r.cfg.DataDir); err != nil { // the database is built there
-		return err
-	}
-	d, err := r.buildDatabase(ctx)
-	if err != nil {
-		return err
-	}
-	if err := r.checkSite(ctx, &d.Restoring); err != nil {
-		return err
-	}
-
-	isService := newmember.InstallerRestores() && r.config.file == connect.InstalledConfigFile
-	r.files.isNewK3sCard = isService && r.restoresK3s()
-	if err := r.restoreFiles(ctx, d.filesRev); err != nil {
-		return err
-	}
-	if err := r.config.write(); err != nil {
-		return err
-	}
+// writeSettings writes the configuration file and the token. A new member gets the shared backup settings, too.
+func (r machineRestore) writeSettings(context.Context) error {
 	if r.old != nil {
-		d.BackupValues = r.old.BackupValues
+		r.restoring.BackupValues = r.old.BackupValues
 	}
-	if err := r.markLostAuth(ctx, d); err != nil {
-		return err
-	}
-	if err := r.fillDirectory(ctx, d); err != nil {
-		return err
-	}
+	return r.config.write()
+}
 
+// reviewSettings decides what the operator is told about the settings of the new member.
+func (r machineRestore) reviewSettings(ctx context.Context) error {
 	// The configuration file has the backup that the operator wants.
 	r.result.OldBackup = nil
 	// The settings are the newest, but k3s's files may be older.
 	setup.WarnOfMemberSettings(ctx, r.opts.Err, r.config.file)
-	return r.printResult()
+	return nil
 }
 
 // markLostAuth keeps the member from serving an earlier state without authentication, if the newest one has it. The
 // restored settings are the newest, and so have the ports that relied on it. The check reads all changes since the
 // backup's last full copy, so it is left out for a member whose ports all require certificates, as for k3s.
-func (r machineRestore) markLostAuth(ctx context.Context, d *builtDatabase) error {
+func (r machineRestore) markLostAuth(ctx context.Context) error {
 	dir := r.cfg.DataDir
 	_, merged, _ := r.config.doc.Read() // writeAndCheckKeys has checked the settings
 	if r.target == (archive.Target{}) || len(settings.OpenClientURLs(&merged)) == 0 {
 		return nil
 	}
 	r.line.Progress = nil // its line is gone
-	if authmark.IsOnIn(ctx, sqlstore.FileSource(d.Database)) || !authmark.IsOnIn(ctx, r.line.Source()) {
+	if authmark.IsOnIn(ctx, sqlstore.FileSource(r.restoring.Database)) || !authmark.IsOnIn(ctx, r.line.Source()) {
 		return nil
 	}
 
@@ -105,18 +81,14 @@ func (r machineRestore) markLostAuth(ctx context.Context, d *builtDatabase) erro
 	return authmark.Mark{State: authmark.On}.Save(dir)
 }
 
-// mergeSettings chooses the member, and finds its new settings and the files to restore. It writes nothing.
-func (r machineRestore) mergeSettings(ctx context.Context) error {
-	members, replaces, err := r.readMember(ctx, true)
-	if err != nil {
-		return err
-	}
+// mergeSettings finds the member's new settings and the files to restore. It writes nothing.
+func (r machineRestore) mergeSettings(context.Context) error {
 	lacksNewestKey := r.old != nil && r.old.Encrypted && r.line.PublicKey() == "" && len(r.line.Summary().Ranges) > 0
 	if lacksNewestKey && !r.config.isGiven("backup-public-key") && !r.config.isTrial() {
 		return errors.New("the cluster has replaced this recovery key, so the restore would bring back old secrets. " +
 			"Put the old and the new recovery key into one file. If the new one is lost, give --backup-public-key")
 	}
-	r.explainSettings(members)
+	r.explainSettings()
 
 	if err := r.copyBucketFiles(); err != nil {
 		return err
@@ -124,7 +96,7 @@ func (r machineRestore) mergeSettings(ctx context.Context) error {
 	if r.old != nil {
 		r.takeBucketKeys()
 	}
-	if err := r.config.merge(r.old, replaces, r.opts.place, r.line.PublicKey()); err != nil {
+	if err := r.config.merge(r.old, r.replaces, r.opts.place, r.line.PublicKey()); err != nil {
 		return err
 	}
 	r.config.apply(&r.cfg)
@@ -142,7 +114,7 @@ func (r machineRestore) mergeSettings(ctx context.Context) error {
 
 // writeAndCheckKeys has the only writes that come before a refusal: the checks of the settings and of the site read the
 // key files.
-func (r machineRestore) writeAndCheckKeys() error {
+func (r machineRestore) writeAndCheckKeys(context.Context) error {
 	source := "cluster " + r.line.Cluster()
 	if r.old != nil {
 		source += ", member " + printer.Printable(r.old.Name) + ","
@@ -162,8 +134,8 @@ func (r machineRestore) writeAndCheckKeys() error {
 
 // checkSite is the function checkSite for a member with the merged settings. It only warns unless the member is for
 // the installed service: files in another directory harm nothing, and the member looks again when it starts.
-func (r machineRestore) checkSite(ctx context.Context, restoring *server.Restoring) error {
-	restoring.Site.IsTrial = r.config.isTrial()
+func (r machineRestore) checkSite(ctx context.Context) error {
+	r.restoring.Site.IsTrial = r.config.isTrial()
 	cfg := r.cfg
 	flags := r.config.doc.Flags()
 	cfg.ClusterName, cfg.PeerInterfaces = flags["cluster-name"], cmdline.SplitList(flags["peer-interface"])
@@ -172,7 +144,7 @@ func (r machineRestore) checkSite(ctx context.Context, restoring *server.Restori
 	}
 	cfg.PeerTLS.Cert, cfg.PeerTLS.Key = flags["peer-cert-file"], flags["peer-key-file"]
 	cfg.PeerTLS.TrustedCA = flags["peer-trusted-ca-file"]
-	err := checkSite(ctx, r.opts.options, cfg, restoring)
+	err := checkSite(ctx, r.opts.options, cfg, &r.restoring)
 	isForService := newmember.InstallerStarts() || r.config.file == connect.InstalledConfigFile
 	if err != nil && !isForService {
 		r.result.warn("the cluster of this backup may still run: stop it before you start the restored member, " +
@@ -183,7 +155,7 @@ func (r machineRestore) checkSite(ctx context.Context, restoring *server.Restori
 }
 
 // explainSettings says whose settings are restored, and what the backup lacks.
-func (r machineRestore) explainSettings(members []archive.Settings) {
+func (r machineRestore) explainSettings() {
 	switch {
 	case r.old == nil:
 		r.result.warn("the backup has no settings, as with an older limpet: give the old node's flags again. " +
@@ -192,8 +164,8 @@ func (r machineRestore) explainSettings(members []archive.Settings) {
 		r.result.warn("the backup is not encrypted, so it has no secrets and no files. If you run k3s, put its token " +
 			"back before you start it: /var/lib/rancher/k3s/server/token")
 	}
-	if len(members) > 1 && r.opts.member == "" {
+	if len(r.members) > 1 && r.opts.member == "" {
 		r.result.note(fmt.Sprintf("the backup has the settings of %s; using those of %s (--member chooses others)",
-			memberNames(members), printer.Printable(r.old.Name)))
+			memberNames(r.members), printer.Printable(r.old.Name)))
 	}
 }

@@ -5,14 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 
 	"limpet/archive"
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/printer"
 	"limpet/cli/serverflags"
 	"limpet/internal/member/settings"
 	"limpet/internal/shell"
@@ -36,9 +34,6 @@ func (r *backupRestore) k3sConfigCommand(folder string) string {
 	return command + " " + shell.Line("--certs", folder, "--out", folder+"/config.yaml.d/limpet.yaml")
 }
 
-func (r *restoreResult) warn(text string) { r.SettingsWarnings = append(r.SettingsWarnings, text) }
-func (r *restoreResult) note(text string) { r.SettingsNotes = append(r.SettingsNotes, text) }
-
 // lastLine returns the cluster that has replaced all others by restores, or nil. A cluster without any change does not
 // count, since its restore may have been a trial, unless this node is in it.
 func (r *backupRestore) lastLine(ctx context.Context) *archive.Line {
@@ -61,15 +56,12 @@ func (r *backupRestore) lastLine(ctx context.Context) *archive.Line {
 	return last
 }
 
-// readMember chooses the member to restore, and sets r.old. Unreadable settings are only a warning, unless isNeeded.
-// It returns the settings of all members, and the result replaces of chooseMember.
-func (r *backupRestore) readMember(
-	ctx context.Context, isNeeded bool,
-) (all []archive.Settings, replaces bool, _ error) {
+// readMember chooses the member to restore. Unreadable settings are only a warning, unless a flag needs them.
+func (r *backupRestore) readMember(ctx context.Context) error {
 	all, problems, err := r.line.Settings(ctx)
-	needsSettings := isNeeded || r.opts.member != ""
+	needsSettings := r.job == machineJob || r.opts.member != ""
 	if err != nil && needsSettings {
-		return nil, false, err
+		return err
 	}
 	if err != nil && !errors.Is(err, archive.ErrNoKey) { // the data may have another key
 		problems = append(problems, "the settings in the backup cannot be read: "+err.Error())
@@ -80,20 +72,22 @@ func (r *backupRestore) readMember(
 
 	switch {
 	case len(all) == 0 && r.opts.member != "":
-		return nil, false, errors.New("--member is given, but the backup has no member settings")
+		return errors.New("--member is given, but the backup has no member settings")
 	case len(all) == 0:
-		return nil, false, nil
+		return nil
 	}
 	old, replaces, err := describeThisMachine().chooseMember(all, r.opts.member)
 	if err != nil {
-		return nil, false, err
+		return err
 	}
 
 	takeSharedSettings(&old, all[0])
 	r.line.PreferFilesOf(old.Member)
+	r.members = all
 	r.old = &old
+	r.replaces = replaces
 	r.result.Member = old.Name
-	return all, replaces, nil
+	return nil
 }
 
 // takeSharedSettings gives old what all members share, as the member has it that has uploaded last. The member of old
@@ -134,24 +128,5 @@ func (r *backupRestore) checkK3sCertificates() {
 			r.result.warn("the restored k3s certificates do not match this member's token. Once the member runs, " +
 				"create new ones: " + r.k3sConfigCommand(filepath.Dir(path)))
 		}
-	}
-}
-
-func (r *restoreResult) printSettings(w, details io.Writer) {
-	if r.Config != nil {
-		of := ""
-		if r.Member != "" {
-			of = " of " + printer.Printable(r.Member)
-		}
-		_, _ = fmt.Fprintf(details, "the settings%s are in %s:\n", of, r.Config.File)
-		for _, change := range r.Config.Changes {
-			_, _ = fmt.Fprintf(details, "  %s\n", printer.Printable(change))
-		}
-	}
-	for _, text := range r.SettingsNotes {
-		_, _ = fmt.Fprintf(w, "note: %s\n", printer.Printable(text))
-	}
-	for _, text := range r.SettingsWarnings {
-		_, _ = fmt.Fprintf(w, "warning: %s\n", printer.Printable(text))
 	}
 }

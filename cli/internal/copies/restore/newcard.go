@@ -22,7 +22,7 @@ import (
 // clears it of what an earlier installation has left.
 
 // reinstallAdvice returns a text with one command line.
-func (r nodeRestore) reinstallAdvice(uninstall string) string {
+func (r *nodeRestore) reinstallAdvice(uninstall string) string {
 	text := "this backup is from another installation, and limpet restore does not bring back limpet's settings and " +
 		"token.\nOn a new card, run this instead, in the directory of install.sh. " + change.UninstallWarning + ".\n"
 	if len(r.board.peers) > 0 {
@@ -38,7 +38,7 @@ func (r nodeRestore) reinstallAdvice(uninstall string) string {
 // checkNewCard names install.sh if an installed member is to get the data of another installation. It refuses if k3s
 // could not start here, and the backup has the files for that. Otherwise the data alone may be what the user wants.
 // It returns the k3s token of the data if k3s is not installed yet, and could not start without that token.
-func (r nodeRestore) checkNewCard(ctx context.Context, data k3s.Restored) (missingToken []byte, _ error) {
+func (r *nodeRestore) checkNewCard(ctx context.Context, data k3s.Restored) (missingToken []byte, _ error) {
 	b := r.board
 	uninstall := b.Service.UninstallLine(&b.Config)
 	own := strings.Fields(b.cluster + " " + b.origin.Earlier)
@@ -69,12 +69,16 @@ func (r nodeRestore) checkNewCard(ctx context.Context, data k3s.Restored) (missi
 }
 
 // addK3sFiles restores the k3s files that the installed member lacks for its new data. It replaces only the token
-// that install.sh has prepared.
-func (r nodeRestore) addK3sFiles(ctx context.Context, token []byte, rev int64) {
+// that install.sh has prepared. A failure is only a warning, since the member runs by now.
+func (r *nodeRestore) addK3sFiles(ctx context.Context) error {
+	if r.missingK3sToken == nil {
+		return nil
+	}
+
 	r.files.roots = []string{kubeservers.K3sSettingsFolder}
 	printed := len(r.result.SettingsWarnings)
 	text := "restored the k3s token and settings; to see how to install k3s, run: sudo limpet k3s setup"
-	err := errors.Join(k3s.WriteInstallToken(string(token)), r.restoreFiles(ctx, rev))
+	err := errors.Join(k3s.WriteInstallToken(string(r.missingK3sToken)), r.restoreFiles(ctx))
 	if err != nil {
 		text = "warning: the k3s files were not restored: " + err.Error()
 	}
@@ -83,6 +87,7 @@ func (r nodeRestore) addK3sFiles(ctx context.Context, token []byte, rev int64) {
 		text += "\nwarning: " + warning
 	}
 	_, _ = fmt.Fprintln(r.opts.Err, text)
+	return nil
 }
 
 // removeLeftovers deletes the generated files that the uninstallers of limpet and k3s leave, if files has others.

@@ -1,92 +1,55 @@
 package restore
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
 	"limpet/cli/internal/backupplace"
 	"limpet/cli/internal/k3s"
-	"limpet/cli/printer"
 	"limpet/internal/plural"
 )
 
 const reportTimeout = 10 * time.Second
 
-// nodeRestore replaces the data of the installed member, which keeps its settings and its files.
+// nodeRestore has the steps that only nodeJob has. The installed member keeps its settings and its files.
 type nodeRestore struct {
 	*backupRestore
-	board *board
+	missingK3sToken []byte // see checkNewCard
 }
 
-func (r nodeRestore) run(ctx context.Context) error {
-	r.cluster = cmp.Or(r.cluster, r.board.Config.ClusterName)
-	r.files.keepsPresent = true
-	if err := r.chooseOwnLine(ctx); err != nil {
-		return err
-	}
-	if _, _, err := r.readMember(ctx, false); err != nil {
-		return err
-	}
-	d, err := r.buildDatabase(ctx)
-	if err != nil {
-		return err
-	}
+// checkData warns of what the node would lose or lack with the restored data. It refuses as checkNewCard does.
+func (r *nodeRestore) checkData(ctx context.Context) (err error) {
 	r.warnIfBehind(ctx)
-	r.listOtherFiles(ctx, d.filesRev)
+	r.listOtherFiles(ctx)
 
-	data := readK3sData(d.Database, r.result.warn)
+	data := readK3sData(r.restoring.Database, r.result.warn)
 	if k3s.Installed().HasServer() {
 		r.board.k3sKeys = r.findK3sKeys(ctx, data)
 	}
-	missingK3sToken, err := r.checkNewCard(ctx, data)
-	if err != nil {
+	if r.missingK3sToken, err = r.checkNewCard(ctx, data); err != nil {
 		return err
 	}
-	if missingK3sToken == nil { // otherwise addK3sFiles brings the keys
+	if r.missingK3sToken == nil { // otherwise addK3sFiles brings the keys
 		r.warnOfK3s(data, r.board.k3sKeys)
 	}
+	return nil
+}
 
+// replaceData asks first.
+func (r *nodeRestore) replaceData(ctx context.Context) error {
 	var source strings.Builder
 	r.print(&source, "read")
-	restored, err := r.board.makeMember(ctx, r.opts.options, r.cfg, d.Restoring, source.String()) // it asks first
+	restored, err := r.board.makeMember(ctx, r.opts.options, r.cfg, r.restoring, source.String())
 	if err != nil {
 		return err
 	}
 	r.result.Restored = &restored
-	if missingK3sToken != nil {
-		r.addK3sFiles(ctx, missingK3sToken, d.filesRev)
-	}
-
-	if r.opts.IsJSON {
-		return printer.JSON(r.opts.Out, r.result)
-	}
-	return printRestored(r.opts.options, r.cfg, restored, r.board)
-}
-
-// chooseOwnLine is chooseLine, but refuses another cluster unless a source, --cluster or the cluster's name has chosen
-// it. The member's own backup may be missing from a shared place.
-func (r nodeRestore) chooseOwnLine(ctx context.Context) error {
-	isChosen := r.source != "" || r.cluster != ""
-	if isChosen || r.board.cluster == "" {
-		return r.chooseLine(ctx)
-	}
-
-	if err := r.openPlace(ctx); err != nil {
-		return err
-	}
-	line := r.lastLine(ctx)
-	if line == nil || !backupplace.IsOf(line, r.board.cluster) {
-		return fmt.Errorf("this node is in cluster %s, and its backup destination has backups of other clusters; "+
-			"choose one with --cluster:%s", r.board.cluster, backupplace.LinesText(r.place.Lines))
-	}
-	return r.useLine(ctx, line)
+	return nil
 }
 
 // warnIfBehind warns if the newest state of the backup is restored, and the running member has a newer one.
-func (r nodeRestore) warnIfBehind(ctx context.Context) {
+func (r *nodeRestore) warnIfBehind(ctx context.Context) {
 	moment := r.result.From
 	if moment.Revision != moment.Newest || !backupplace.IsOf(r.line, r.board.cluster) {
 		return

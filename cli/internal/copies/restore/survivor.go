@@ -18,37 +18,19 @@ func hasWholeMember(dir string) bool {
 	return err == nil && id.InCluster() && !id.Restoring && !id.Fresh
 }
 
-// runAroundData restores everything but the data, which is on a disk that has outlived the system's. The member keeps
-// its ID and its place in the cluster. Only install.sh gets this job, since it has checked that no service runs.
-func (r machineRestore) runAroundData(ctx context.Context) error {
-	if err := r.checkSurvivor(); err != nil {
-		return err
-	}
-
-	if err := r.writeAndCheckKeys(); err != nil {
-		return err
-	}
-	r.files.keepsPresent = true
-	if err := r.restoreFiles(ctx, 0); err != nil {
-		return err
-	}
-	if err := r.config.write(); err != nil {
-		return err
-	}
-	if err := r.restoreSecretsKey(ctx); err != nil {
-		return err
-	}
+// keepData gives the surviving data to the service's user. The member keeps its ID and its place in the cluster.
+func (r machineRestore) keepData(context.Context) error {
 	if err := change.TakeOverData(r.config.owner, r.cfg.DataDir, r.cfg.WALDir); err != nil {
 		return err
 	}
 
 	r.result.KeptData = r.cfg.DataDir
 	r.result.note("the member's data in " + r.cfg.DataDir + " has survived, and was kept")
-	return r.printResult()
+	return nil
 }
 
 // checkSurvivor refuses data that is not that of the restored member, and flags that ask for other data.
-func (r machineRestore) checkSurvivor() error {
+func (r machineRestore) checkSurvivor(context.Context) error {
 	dir := r.cfg.DataDir
 	id, _ := datadir.ReadIdentity(dir) // hasWholeMember has read it
 	cluster, _, _ := strings.Cut(r.line.Cluster(), ".")

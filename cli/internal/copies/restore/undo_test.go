@@ -29,7 +29,7 @@ func newCardOfTwoSites(t *testing.T) (c *card, key string) {
 
 func wantBerlin(c *card, key string) {
 	c.T.Helper()
-	c.MustRun(machineJob + "--cluster berlin")
+	c.MustRun(machineLine + "--cluster berlin")
 	if c.Read("etc/tls/server.key") != key || c.Read("srv/shop.yaml") != "berlin" {
 		c.T.Error("the restore of berlin has kept a file of paris")
 	}
@@ -45,9 +45,9 @@ func wantBerlin(c *card, key string) {
 func TestWrongSiteLeavesNothing(t *testing.T) {
 	c, key := newCardOfTwoSites(t)
 	c.Write("etc/kitchen/config.yaml", "max-txn-ops: 200\n")
-	c.WantRefusal(machineJob+"--cluster paris --rev 99", "it has:")
+	c.WantRefusal(machineLine+"--cluster paris --rev 99", "it has:")
 
-	failLate(c, machineJob+"--cluster paris", func() {})
+	failLate(c, machineLine+"--cluster paris", func() {})
 	wantBerlin(c, key)
 }
 
@@ -81,7 +81,7 @@ func TestPowerCutInARestoreOfTheWrongSite(t *testing.T) {
 	c, key := newCardOfTwoSites(t)
 	disk := pointtest.Watch(t, c.Root, "lock", "*-wal", "*.import", "lib")
 	var cut string
-	failLate(c, machineJob+"--cluster paris", func() { cut = disk.Cut() })
+	failLate(c, machineLine+"--cluster paris", func() { cut = disk.Cut() })
 	disk.WantSynced()
 	disk.Stop()
 	boot := func() {
@@ -90,11 +90,11 @@ func TestPowerCutInARestoreOfTheWrongSite(t *testing.T) {
 	}
 
 	boot()
-	c.MustRun(machineJob + "--cluster paris")
+	c.MustRun(machineLine + "--cluster paris")
 	c.WantValue("site", "paris")
 
 	boot()
-	refusal := c.WantRefusal(machineJob+"--cluster berlin", "an interrupted restore")
+	refusal := c.WantRefusal(machineLine+"--cluster berlin", "an interrupted restore")
 	_, line, _ := strings.Cut(refusal, "\n    sudo ")
 	remove := exec.Command("/bin/sh", "-c", line)
 	remove.Env = []string{"PATH=/usr/bin:/bin"}
@@ -122,7 +122,7 @@ func TestFailedRestorePutsLinksBack(t *testing.T) {
 		return hook(path, operation, isStep)
 	}
 
-	failLate(c, machineJob+"--cluster paris", func() {})
+	failLate(c, machineLine+"--cluster paris", func() {})
 	point.Hook = hook
 	wantBerlin(c, key)
 }
@@ -145,7 +145,7 @@ func TestFailedUndoKeepsTheOldToken(t *testing.T) {
 
 	peer := strings.Replace(c.Peer, "http:", "https:", 1)
 	withToken := " --token " + trust.GenerateToken() + " --initial-advertise-peer-urls " + peer
-	c.WantError(machineJob+"--cluster paris"+withToken+" -- --listen-peer-urls "+peer, "has left files behind")
+	c.WantError(machineLine+"--cluster paris"+withToken+" -- --listen-peer-urls "+peer, "has left files behind")
 	if c.Read("etc/kitchen/token") != old && c.Read("etc/kitchen/token.before") != old {
 		t.Errorf("the old token is neither in %s nor in its copy", token)
 	}
