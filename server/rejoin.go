@@ -45,8 +45,7 @@ func LookAtSite(ctx context.Context, cfg Config, database string) (sight site.Si
 // call. A member that runs does both by itself, after Rejoin has returned. A stopped one does them at its next start.
 func Rejoin(ctx context.Context, cfg Config, runs bool, target site.Cluster) error {
 	if !runs {
-		renew := func(d *datadir.Dir) (string, error) { return d.Rejoin(target) }
-		_, err := setAside(datadir.OpenExisting, cfg.DataDir, renew)
+		_, err := prepareRejoin(cfg.DataDir, target)
 		return err
 	}
 	return admin.Rejoin(ctx, admin.Of(cfg.DataDir, cfg.Machine), target)
@@ -64,33 +63,66 @@ func Rejoins(err error, cfg Config, log *slog.Logger) bool {
 		return true
 	}
 
-	open, renew := datadir.Open, (*datadir.Dir).SetOldDataAside
-	failure := "the old data cannot be set aside"
-	success := "the cluster was recovered without this member: it joins again as a new one"
-	var attrs []any
-	hasNewCluster := errors.Is(err, cluster.ErrRecovered) || errors.Is(err, cluster.ErrJoinOther)
 	if asked, ok := errors.AsType[*admin.RejoinError](err); ok {
-		open, renew = datadir.OpenExisting, func(d *datadir.Dir) (string, error) { return d.Rejoin(asked.Target) }
-		success, attrs = "this member joins as a new one", []any{"cluster", asked.Target.ID}
-	} else if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
-		open, renew = datadir.OpenDamaged, func(d *datadir.Dir) (string, error) {
-			return d.ReplaceMember(asEmpty.Cluster, damage.OpenHistory(cfg.DataDir, log))
-		}
-		failure, success = "the damaged data cannot be set aside", "this member joins its cluster again without data"
-	} else if !hasNewCluster || !settings.Inspect(cfg).UsesGossip() {
+		return prepareAskedRejoin(asked, cfg.DataDir, log)
+	}
+	if asEmpty, ok := errors.AsType[*repair.JoinAsEmptyError](err); ok {
+		return prepareJoinAsEmpty(asEmpty, cfg.DataDir, log)
+	}
+	hasNewCluster := errors.Is(err, cluster.ErrRecovered) || errors.Is(err, cluster.ErrJoinOther)
+	if hasNewCluster && settings.Inspect(cfg).UsesGossip() {
+		return prepareJoinNewCluster(err, cfg.DataDir, log)
+	}
+	return false
+}
+
+// The next three functions give the data directory a new identity, and report whether that has worked.
+
+// prepareAskedRejoin is for a member that an operator has told to join a cluster.
+func prepareAskedRejoin(e *admin.RejoinError, dataDir string, log *slog.Logger) bool {
+	folder, err := prepareRejoin(dataDir, e.Target)
+	if err != nil {
+		log.Error("the old data cannot be set aside", "error", err)
 		return false
 	}
 
-	folder, failed := setAside(open, cfg.DataDir, renew)
-	switch {
-	case failed != nil:
-		log.Error(failure, "error", failed)
-	case errors.Is(err, cluster.ErrJoinOther):
-		log.Info("restarting as a new member of the other cluster")
-	default:
-		log.Warn(success+"; its old data is kept", append(attrs, "folder", folder)...)
+	log.Warn("this member joins as a new one; its old data is kept", "cluster", e.Target.ID, "folder", folder)
+	return true
+}
+
+// prepareJoinAsEmpty is for a member whose data cannot be repaired.
+func prepareJoinAsEmpty(e *repair.JoinAsEmptyError, dataDir string, log *slog.Logger) bool {
+	folder, err := setAside(datadir.OpenDamaged, dataDir, func(d *datadir.Dir) (string, error) {
+		return d.ReplaceMember(e.Cluster, damage.OpenHistory(dataDir, log))
+	})
+	if err != nil {
+		log.Error("the damaged data cannot be set aside", "error", err)
+		return false
 	}
-	return failed == nil
+
+	log.Warn("this member joins its cluster again without data; its old data is kept", "folder", folder)
+	return true
+}
+
+// prepareJoinNewCluster is for a member that has found the cluster that replaces its own. cause has stopped the member.
+func prepareJoinNewCluster(cause error, dataDir string, log *slog.Logger) bool {
+	folder, err := setAside(datadir.Open, dataDir, (*datadir.Dir).SetOldDataAside)
+	if err != nil {
+		log.Error("the old data cannot be set aside", "error", err)
+		return false
+	}
+
+	if errors.Is(cause, cluster.ErrJoinOther) {
+		log.Info("restarting as a new member of the other cluster")
+		return true
+	}
+	log.Warn("the cluster was recovered without this member: it joins again as a new one; its old data is kept",
+		"folder", folder)
+	return true
+}
+
+func prepareRejoin(dataDir string, target site.Cluster) (folder string, err error) {
+	return setAside(datadir.OpenExisting, dataDir, func(d *datadir.Dir) (string, error) { return d.Rejoin(target) })
 }
 
 // setAside opens a data directory, lets renew give it a new identity, and closes it. It returns the folder for the old
