@@ -1,11 +1,6 @@
 package server
 
-import (
-	"os"
-
-	"limpet/server/datadir"
-	"limpet/server/internal/admin"
-)
+import "limpet/server/internal/admin"
 
 // ErrOnlyMember means that a member cannot leave its cluster, since it is the only one.
 var ErrOnlyMember = admin.ErrOnlyMember
@@ -28,6 +23,4 @@ func (s *Server) serveAdmin() {
 		InCluster: s.life.built, IsCaughtUp: s.later.isCaughtUp,
 	}
 	s.serveHTTP(l, a.Handler())
-	// If that fails, the next start removes the file, and reports a crash; see openEvents.
-	s.life.callAt(stepDrain, func() { _ = os.Remove(s.dir.File(datadir.AdminSocket)) })
 }

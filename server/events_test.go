@@ -100,8 +100,11 @@ func testEventsOfStarts(t *testing.T) {
 	}
 	m = start(t, cfg)
 	m.wantEvents(events.Start, "started limpet v1", "started limpet v1 after a crash or a power cut")
-	m.stop() // removes the socket
+	m.stop()
 
+	if err := os.Remove(socket); err != nil {
+		t.Fatal(err)
+	}
 	if err := os.WriteFile(file, make([]byte, 300), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // Listen opens the admin socket. The caller has locked the data directory, so a socket that is there belongs to no
-// process any more. The caller removes the file when it closes the listener.
+// process any more.
 func Listen(machine settings.Machine, dir string) (net.Listener, error) {
 	file := filepath.Join(dir, datadir.AdminSocket)
 	if machine != nil {
@@ -32,7 +32,19 @@ func Listen(machine settings.Machine, dir string) (net.Listener, error) {
 		return nil, err
 	}
 	l.(*net.UnixListener).SetUnlinkOnClose(false) // address may be of a closed file by then
-	return l, os.Chmod(file, 0o600)
+	return listener{l, file}, os.Chmod(file, 0o600)
+}
+
+// listener removes its socket when it is closed.
+type listener struct {
+	net.Listener
+	file string
+}
+
+// Close implements net.Listener.
+func (l listener) Close() error {
+	_ = os.Remove(l.file) // else the next start removes it
+	return l.Listener.Close()
 }
 
 // socketPath returns a path of the admin socket that is short enough for the kernel. It is valid until
