@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -49,7 +48,10 @@ func Erase(path string) (left []string, err error) {
 		}
 	}
 	backupSettings := filepath.Join(filepath.Dir(site.NoteFile(path)), site.BackupFolder)
-	if err := cmp.Or(os.RemoveAll(backupSettings), removeSnapshots(filepath.Join(path, SnapshotsFolder))); err != nil {
+	if err := os.RemoveAll(backupSettings); err != nil {
+		return nil, err
+	}
+	if err := removeSnapshots(filepath.Join(path, SnapshotsFolder)); err != nil {
 		return nil, err
 	}
 	_ = site.Note{}.Save(site.NoteFile(path)) // if it stays, a new member waits, and says why

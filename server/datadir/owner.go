@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -121,7 +120,10 @@ func readOwnIdentity(path string) (Identity, error) {
 				"%s. If it really has this member's log, give it the same owner", identityFile, folder, path)
 		}
 	}
-	return id, cmp.Or(err, checkLogOwner(path, id.RaftDir))
+	if err != nil {
+		return id, err
+	}
+	return id, checkLogOwner(path, id.RaftDir)
 }
 
 // isForeign reports whether a file in a data directory belongs neither to the owner of the directory

@@ -39,7 +39,11 @@ func (e *backupEnabler) openPlace(ctx context.Context) error {
 	if !isBucket {
 		return nil
 	}
-	return cmp.Or(e.tryBucket(ctx), e.storeBucketSettings(store))
+
+	if err := e.tryBucket(ctx); err != nil {
+		return err
+	}
+	return e.storeBucketSettings(store)
 }
 
 // bucketSettings returns the store of the place. Its keys come from flags, variables, the member, root's files or the
