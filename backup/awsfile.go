@@ -25,14 +25,19 @@ func (k *keyChain) awsProfile() *credentials.Credentials {
 	configFile := cmp.Or(k.opts.CredentialsFile, os.Getenv("AWS_CONFIG_FILE"), folder+"config")
 	options := ini.LoadOptions{IgnoreInlineComment: true, IgnoreContinuation: true, InsensitiveKeys: true}
 
-	for _, at := range [][2]string{{keysFile, profile}, {configFile, "profile " + profile}, {configFile, profile}} {
-		data, readErr := textfile.Read(at[0])
+	places := []struct{ file, section string }{
+		{keysFile, profile},
+		{configFile, "profile " + profile},
+		{configFile, profile},
+	}
+	for _, at := range places {
+		data, readErr := textfile.Read(at.file)
 		file, err := ini.LoadSources(options, commentAfterValue.ReplaceAll(data, []byte("$1$2")))
 		if err := cmp.Or(readErr, err); err != nil && !os.IsNotExist(err) {
 			break
 		}
 
-		get := func(name string) string { return file.Section(at[1]).Key("aws_" + name).Value() }
+		get := func(name string) string { return file.Section(at.section).Key("aws_" + name).Value() }
 		if id, secret := get("access_key_id"), get("secret_access_key"); id != "" && secret != "" {
 			return credentials.NewStaticV4(id, secret, get("session_token"))
 		}

@@ -44,22 +44,25 @@ func printContents(opts options, title string, contents *backup.Contents) error 
 	switch {
 	case contents.Etcd:
 		unknown = []string{"raft index", "cluster", "members"}
-		rows = append(rows, [2]string{"format", "etcd; limpet restore imports it"})
+		rows = append(rows, statusRow{"format", "etcd; limpet restore imports it"})
 	case contents.Encrypted && contents.SHA256 == "":
 		unknown = []string{"sha256", "database", "keys", "versions", "members"}
-		rows = append(rows, [2]string{"checked", "only the hash; to check pages and rows, give --recovery-key-file"})
+		rows = append(rows, statusRow{"checked", "only the hash; to check pages and rows, give --recovery-key-file"})
 	}
 	tw := tabwriter.NewWriter(opts.Out, 0, 0, 2, ' ', 0)
 	for _, row := range rows {
-		if !slices.Contains(unknown, row[0]) {
-			_, _ = fmt.Fprintf(tw, "%s\t%s\n", row[0], row[1])
+		if !slices.Contains(unknown, row.name) {
+			_, _ = fmt.Fprintf(tw, "%s\t%s\n", row.name, row.value)
 		}
 	}
 	return tw.Flush()
 }
 
-// contentRows returns the names and values that limpet snapshot status prints.
-func contentRows(title string, c *backup.Contents) [][2]string {
+// statusRow is a line of limpet snapshot status.
+type statusRow struct{ name, value string }
+
+// contentRows returns the lines that limpet snapshot status prints.
+func contentRows(title string, c *backup.Contents) []statusRow {
 	hash := "none; only pages and rows were checked"
 	if c.Hashed {
 		hash = "right"
@@ -72,7 +75,7 @@ func contentRows(title string, c *backup.Contents) [][2]string {
 	if c.Compressed != "" {
 		kept += ", " + c.Compressed
 	}
-	return [][2]string{
+	return []statusRow{
 		{"snapshot", title}, {"hash", hash}, {"sha256", c.SHA256}, {"file", kept + encryptedText(c)},
 		{"database", printer.SizeText(c.Bytes)}, {"revision", fmt.Sprint(c.Revision)}, {"keys", fmt.Sprint(c.Keys)},
 		{"versions", fmt.Sprint(c.Versions)}, {"compacted", compacted}, {"raft index", fmt.Sprint(c.Index)},
