@@ -78,16 +78,25 @@ func (c *Card) Use(t *testing.T) {
 	})
 }
 
+// Must ends the test at the first error.
 func (c *Card) Must(errs ...error) {
 	c.T.Helper()
 	membertest.Must(c.T, errs...)
 }
 
+// Path returns the path of a file on the card.
 func (c *Card) Path(name string) string { return filepath.Join(c.Root, name) }
-func (c *Card) Config() string          { return c.Path("etc/kitchen/config.yaml") }
-func (c *Card) DataDir() string         { return c.Path("lib/kitchen") }
+
+// Config returns the path of the configuration file.
+func (c *Card) Config() string { return c.Path("etc/kitchen/config.yaml") }
+
+// DataDir returns the member's data directory.
+func (c *Card) DataDir() string { return c.Path("lib/kitchen") }
+
+// Read returns the content of a file, or "" if it does not exist.
 func (c *Card) Read(name string) string { return clitest.FileContent(c.T, c.Path(name)) }
 
+// Write writes a file with its directories, and returns its path.
 func (c *Card) Write(name, content string) string {
 	c.T.Helper()
 	path := c.Path(name)
@@ -145,6 +154,7 @@ func (c *Card) BackUp(pairs ...string) {
 	})
 }
 
+// Setting returns the value of a key in the configuration file.
 func (c *Card) Setting(key string) string {
 	doc, err := serverflags.ReadDocument(c.Config(), []byte(clitest.FileContent(c.T, c.Config())))
 	c.Must(err)
@@ -173,6 +183,7 @@ func (c *Card) Install() {
 	c.SetState("k3s", "active")
 }
 
+// SetState sets what the service manager says about a service.
 func (c *Card) SetState(service, state string) {
 	c.Must(os.WriteFile(filepath.Join(c.tools, service), []byte(state+"\n"), 0o600))
 }
@@ -206,6 +217,7 @@ func (c *Card) Run(line string) (string, error) {
 	return out.String(), err
 }
 
+// MustRun is Run for a command line that must succeed.
 func (c *Card) MustRun(line string) string {
 	c.T.Helper()
 	out, err := c.Run(line)

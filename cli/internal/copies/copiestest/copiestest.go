@@ -39,10 +39,12 @@ func SavedSnapshotFile(t *testing.T) string {
 // NewDataDir returns a path that has nothing beside it.
 func NewDataDir(t *testing.T) string { return filepath.Join(sim.TempDir(t), "limpet") }
 
+// ShipTo gives a member a continuous backup in place.
 func ShipTo(place string) func(*server.Config) {
 	return func(c *server.Config) { c.Backup.Place, c.Backup.Interval = place, clitest.ShortestInterval }
 }
 
+// AwaitShipped returns a function that waits until a member's backup is up to date.
 func AwaitShipped(t *testing.T) func(at string) {
 	return func(at string) {
 		testtime.Until(t, "the backup to be up to date", func() bool {
