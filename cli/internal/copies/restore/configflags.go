@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/cli/cmdline"
 	"limpet/cli/internal/change"
 	"limpet/cli/internal/setup"
 	"limpet/cli/serverflags"
@@ -43,8 +44,11 @@ func readConfigRestore(c *cli.Context, result *restoreResult, written *undoLog) 
 	r.flagsBefore = r.doc.Flags()
 
 	given, err := setup.ParseSettings(c, c.Args().Slice())
+	if err != nil {
+		return nil, err
+	}
 	if given == nil {
-		return r, err
+		return nil, cmdline.ExitCode(0) // the help was printed, and nothing must be restored
 	}
 	return r, r.takeFlags(c, given)
 }

@@ -211,3 +211,15 @@ func TestRestoreBeforeTheFirstSnapshot(t *testing.T) {
 		t.Errorf("nothing is missing, but got %s", out)
 	}
 }
+
+func TestHelpForTheSettingsRestoresNothing(t *testing.T) {
+	c := newCard(t)
+	c.Configure("berlin")
+	c.BackUp("a", "1")
+	dir := newDataDir(t)
+
+	_, _ = c.Run("restore --config-file " + dir + ".yaml --data-dir " + dir + " -- --help") // the error is exit code 0
+	if _, err := os.Stat(dir); err == nil {
+		t.Errorf("%s was restored", dir)
+	}
+}
