@@ -23,7 +23,7 @@ var intendedDifferences = map[string]string{
 	withAuthMark + " restores: seed":        "the restore left the member stopped, unlike v0.8.0",
 	withAuthMark + " restores: new address": "a restored member listened only on 127.0.0.1",
 
-	withAuthMark + " guards: two targets":            "v0.10.0 removed the other one of the two, so neither is removed now",
+	withAuthMark + " guards: two targets":            "v0.10.0 removed the other one, so neither is removed now",
 	withLogOwner + " guards: two targets":            "it removed another member than v0.9.0",
 	withLogOwner + " guards: container":              "it failed, or saved the host's cluster",
 	withLogOwner + " guards: blank lists":            "it refused a harmless setting that v0.9.0 took",
@@ -64,11 +64,11 @@ var intendedDifferences = map[string]string{
 	"limpet-uninstall.sh without the data's disk": "it reported success, and the member stayed a voter",
 	"a backup directory with hidden files":        "the service got it, even if it had root's .ssh",
 
-	"limpet token rotate at its timeout":    "it exited with 0 while the old token was in use",
-	"limpet recover --output json":          "text followed the JSON",
-	"limpet witness can-stop":               "it asked the default address, found no witness there, and allowed the stop",
-	"limpet-uninstall.sh --keep-data":       "it stopped a member that the quorum needed",
-	"a purge of the package with your data": "it deleted the owner's files in the data directory",
+	"token rotate at its timeout":  "it exited with 0 while the old token was in use",
+	"the JSON of recover":          "text followed it",
+	"can-stop of a witness":        "it asked the default address, found nothing there, and allowed the stop",
+	"an uninstall that keeps data": "it stopped a member that the quorum needed",
+	"a purge of the package":       "it deleted the owner's files in the data directory",
 
 	"manual: until limpet member can-stop": "it passed on the last running one of several k3s servers",
 }
