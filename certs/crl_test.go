@@ -32,9 +32,8 @@ func oldListOf(t testing.TB, ca *certtest.CA, revoked *certtest.Pair) string {
 	t.Helper()
 	algorithm := pkix.AlgorithmIdentifier{Algorithm: asn1.ObjectIdentifier{1, 2, 840, 10045, 4, 3, 2}}
 	entry := pkix.RevokedCertificate{SerialNumber: revoked.TLS.Leaf.SerialNumber, RevocationTime: ca.Cert.NotBefore}
-	content := []any{
-		algorithm, ca.Cert.Subject.ToRDNSequence(), ca.Cert.NotBefore, ca.Cert.NotAfter, []pkix.RevokedCertificate{entry},
-	}
+	issuer := ca.Cert.Subject.ToRDNSequence()
+	content := []any{algorithm, issuer, ca.Cert.NotBefore, ca.Cert.NotAfter, []pkix.RevokedCertificate{entry}}
 	der, err := asn1.Marshal([]any{content, algorithm, asn1.BitString{Bytes: []byte{1}, BitLength: 8}})
 	if err != nil {
 		t.Fatal(err)

@@ -120,7 +120,7 @@ func TestDataCopiedByHand(t *testing.T) {
 	m.Must(`limpet-uninstall.sh --force && test ! -e /srv/byhand -a -z "$(ls /srv/wal)"`)
 }
 
-// TestOwnEtcdctl copies another etcdctl over limpet's while the service is stopped, and so does not protect its program.
+// TestOwnEtcdctl copies another etcdctl over limpet's. The service is stopped, so its program could be overwritten.
 func TestOwnEtcdctl(t *testing.T) {
 	t.Parallel()
 	m := newPlainBoards(t, 1)[0]
@@ -129,7 +129,8 @@ func TestOwnEtcdctl(t *testing.T) {
 	m.typeLine("sh install.sh")
 	checkSays(t, m.Must("etcdctl put a b && etcdctl help"), "OK", "move-leader")
 
-	m.Must("systemctl stop limpet && cp /bin/echo /usr/local/bin/etcdctl && cmp /root/here/limpet /usr/local/bin/limpet")
+	m.Must("systemctl stop limpet && cp /bin/echo /usr/local/bin/etcdctl")
+	m.Must("cmp /root/here/limpet /usr/local/bin/limpet")
 	m.typeLine("sh install.sh")
 	m.Must("limpet-uninstall.sh --force && cmp /bin/echo /usr/local/bin/etcdctl")
 }

@@ -19,7 +19,7 @@ const (
 	NotPosted                          // it is never sent to the webhook
 	BeginsAsNote                       // it is a note until it has lasted, so a note does not end a posted warning
 	Prominent                          // even as a note, it is logged as a warning, and never folded away
-	NeedsOpenPorts                     // it is left out for members that wait for authentication, since that is its cause
+	NeedsOpenPorts                     // waiting for authentication causes it, so it is left out meanwhile
 	derivedFromFacts                   // a rule of the report makes the finding, so a Log keeps only a notice
 )
 

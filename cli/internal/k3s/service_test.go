@@ -91,7 +91,7 @@ func TestServiceOfAnotherName(t *testing.T) {
 		want string
 	}{
 		"a flag":       {files{units + "k3s-home.service": start + "-d /ssd"}, "/ssd"},
-		"a variable":   {files{units + "k3s-a.service": start, units + "k3s-a.service.env": "K3S_DATA_DIR=/ssd"}, "/ssd"},
+		"a variable":   {files{units + "k3s-a.service": start + "\nEnvironment=K3S_DATA_DIR=/ssd"}, "/ssd"},
 		"OpenRC":       {files{"/etc/init.d/k3s-home": "command=k3s\ncommand_args='server -d /ssd'"}, "/ssd"},
 		"beside k3s":   {files{unitFile: start, units + "k3s-old.service": start + "-d /old"}, usual},
 		"an agent":     {files{units + "k3s-agent.service": "[Service]\nExecStart=k3s agent -d /ssd"}, usual},

@@ -23,7 +23,8 @@ func TestWaitingMembersOfK3s(t *testing.T) {
 			if strings.Contains(c.waiting, name) {
 				health.Findings = finding.List{finding.AuthLost.New("Waiting: " + finding.ThisMember)}
 			}
-			r.Members = append(r.Members, MemberReport{ID: name, Name: name, Role: "voter", Answers: true, Health: health})
+			m := MemberReport{ID: name, Name: name, Role: "voter", Answers: true, Health: health}
+			r.Members = append(r.Members, m)
 		}
 		r.assess()
 

@@ -142,7 +142,8 @@ func TestOnlyJSON(t *testing.T) {
 	for _, command := range commands {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
-			if i := slices.IndexFunc(rows, func(r row) bool { return r.command == command }); i >= 0 && rows[i].story != nil {
+			i := slices.IndexFunc(rows, func(r row) bool { return r.command == command })
+			if i >= 0 && rows[i].story != nil {
 				sh := newShell(t)
 				sh.forJSON = []string{command}
 				rows[i].story(t, sh)
@@ -222,7 +223,8 @@ func loseQuorum(s *site) {
 	ctx, cancel := context.WithTimeout(s.clean.t.Context(), waitTimeout)
 	defer cancel()
 	must(s.clean.t, proc.Eventually(ctx, time.Second, func() error {
-		if said := s.clean.run(s.typed("doctor", "--output", "json")...).Stdout; !strings.Contains(said, `"no-leader"`) {
+		said := s.clean.run(s.typed("doctor", "--output", "json")...).Stdout
+		if !strings.Contains(said, `"no-leader"`) {
 			return errors.New(said)
 		}
 		return nil

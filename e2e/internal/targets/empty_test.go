@@ -14,7 +14,8 @@ var meansNone = []string{
 	"--s3-access-key", "--s3-secret-key*", "--s3-session-token", "--s3-credentials-file", "--s3-endpoint*",
 	"--s3-folder", "--s3-region", "--s3-bucket-lookup-type", "--backup-*", "--name", "--cluster-name", "--owner",
 	"--wal-dir", "--temp-dir", "--initial-*", "--out", "--format", "--since", "--cn", "--san", "--certs",
-	"--prefix", "--output", "witness config set --invite", "witness config set --l*", "witness config set --max-log-bytes",
+	"--prefix", "--output",
+	"witness config set --invite", "witness config set --l*", "witness config set --max-log-bytes",
 }
 
 func isMeantAsNone(command, flag string) bool {
