@@ -226,7 +226,8 @@ func TestK3sFoundersErr(t *testing.T) {
 
 	servers[0].Must("systemctl stop limpet-backup-files.timer")
 	key := recoveryKeyPattern.FindString(servers[1].typeLine(enableBackup))
-	servers[0].waitOutput("ls /mnt/nas/limpet/*/settings | wc -l", "^2") // the third user has another ID
+	const countMembers = "ls /mnt/nas/limpet/*/settings | cut -d - -f 2 | sort -u | wc -l"
+	servers[0].waitOutput(countMembers, "^2") // the third user has another ID
 	for _, m := range servers {
 		m.Poweroff()
 	}
