@@ -30,7 +30,8 @@ type Options struct {
 	S3              GivenS3
 
 	// flags is only for the methods below. Other packages define and read the flags for clients and buckets. They may
-	// print, fail or read files when they do, so they are called only when a step needs their result.
+	// print, fail or read files when they do, so they are called only when a step needs their result. They
+	// see the command line, and no later change of DataDir.
 	flags *cli.Context
 }
 

@@ -33,7 +33,8 @@ func readOptions(c *cli.Context, version string) *options {
 	}
 }
 
-// backupOptions has the flags and the argument of limpet restore. An empty text means that its flag is not given.
+// backupOptions has the flags and the argument of limpet restore. An empty text means that its flag is not given:
+// package program has refused an empty value for those that choose what to restore.
 type backupOptions struct {
 	*options
 	place           string
