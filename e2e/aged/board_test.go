@@ -17,6 +17,7 @@ import (
 
 	"limpet/e2e/hosts"
 	"limpet/e2e/internal/memorycap"
+	"limpet/e2e/internal/releases"
 	"limpet/e2e/proc"
 	"limpet/e2e/programs"
 	"limpet/internal/testbed/agedsite"
@@ -24,7 +25,6 @@ import (
 
 const (
 	repository  = "../.."
-	lastRelease = "8f221bcd"
 	token       = "00112233445566778899aabbccddeeff"
 	memoryBytes = 256 << 20
 	// stopDeadline is TimeoutStopSec of the systemd unit.
@@ -71,7 +71,7 @@ func newAgedBoard(t *testing.T, network *hosts.Net) *board {
 }
 
 func releasedProgram(t *testing.T) string {
-	path, err := programs.Released(t.Context(), lastRelease)
+	path, err := programs.Released(t.Context(), releases.Last().Commit)
 	if errors.Is(err, programs.ErrNoHistory) {
 		t.Skip(err)
 	}
@@ -85,7 +85,7 @@ var generating sync.Mutex
 func agedData(t *testing.T) string {
 	generating.Lock()
 	defer generating.Unlock()
-	dir := filepath.Join(agedsite.CacheFolder(repository), fmt.Sprint(workload(), "-", lastRelease))
+	dir := filepath.Join(agedsite.CacheFolder(repository), fmt.Sprint(workload(), "-", releases.Last().Commit))
 	if _, err := os.Stat(dir); err == nil {
 		return dir
 	}

@@ -11,6 +11,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"limpet/e2e/internal/releases"
 	"limpet/e2e/proc"
 	"limpet/internal/testbed/poorlink"
 )
@@ -26,7 +27,7 @@ var veryThin = link{
 // beside the writes of the other boards.
 func TestSmallCatchUp(t *testing.T) {
 	t.Parallel()
-	const v0100 = "0d2a7ff4"
+	release := releases.Last().Commit
 	for _, tc := range []struct {
 		name             string
 		link             link
@@ -35,9 +36,9 @@ func TestSmallCatchUp(t *testing.T) {
 	}{
 		{name: "LongLink", link: long, writes: 4000},
 		{name: "256kbit", link: veryThin, writes: 500},
-		{name: "256kbitAndv0.10.0Leads", link: veryThin, writes: 500, leader: v0100},
-		{name: "v0.10.0Leads", link: long, writes: 4000, leader: v0100},
-		{name: "v0.10.0Returns", link: long, writes: 4000, returner: v0100},
+		{name: "256kbitAndReleaseLeads", link: veryThin, writes: 500, leader: release},
+		{name: "ReleaseLeads", link: long, writes: 4000, leader: release},
+		{name: "ReleaseReturns", link: long, writes: 4000, returner: release},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()

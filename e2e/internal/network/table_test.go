@@ -12,6 +12,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"limpet/e2e/internal/releases"
 	"limpet/e2e/proc"
 	"limpet/e2e/programs"
 	"limpet/internal/testbed/poorlink"
@@ -131,10 +132,9 @@ func TestTrafficOnLinks(t *testing.T) {
 	for _, voters := range []shape{threeBoards, withWitness} {
 		t.Run(voters.name, func(t *testing.T) {
 			current := &column{name: "current", program: proc.Binary(t, proc.Limpet)}
-			columns := []*column{
-				current,
-				{name: "v0.9.0", program: released(t, "1fc59cb1")},
-				{name: "v0.10.0", program: released(t, "0d2a7ff4")},
+			columns := []*column{current}
+			for _, r := range releases.LastTwo() {
+				columns = append(columns, &column{name: r.Version, program: released(t, r.Commit)})
 			}
 
 			var sites sync.WaitGroup
