@@ -120,18 +120,26 @@ build_programs() {
 # stop_if_red ends the run if a step has failed.
 stop_if_red() { [ ! -e "$logs/red" ] || finish || exit; }
 
+# at_finish is a command to which finish adds the word passed or FAILED. A run that is interrupted does not get there.
+at_finish=(true)
+
 # finish prints the table, and fails if a step has failed.
 finish() {
 	local log
 	printf '\n%-12s %7s %10s %7s\n' step seconds 'user + sys' tests
 	cat "$logs/table"
 	printf '%-12s %7d\n' all "$SECONDS"
-	[ -e "$logs/red" ] || return 0
+	if [ ! -e "$logs/red" ]; then
+		"${at_finish[@]}" passed
+		return
+	fi
+
 	sort -u "$logs/red" | while read -r log; do
 		echo "== ${log##*/}:"
 		said "$log" | grep -E '^(panic|fatal error|WARNING|SIG[A-Z]+|signal|ThreadSanitizer): |^ *--- FAIL|^FAIL|^running tests|^\s+Test\S+ \(|\.go:[0-9]+|Error ' |
 			grep -vE '"caller":|^FAIL: ' | head -n 60 || true
 		grep '^FAIL: ' "$log" || true
 	done
+	"${at_finish[@]}" FAILED
 	return 1
 }
