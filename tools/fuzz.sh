@@ -12,6 +12,9 @@ if ! targets=$(git grep -oE '^func Fuzz\w*' -- '*_test.go' | sed 's/:func /:/' |
 fi
 [ -z "$MINUTES" ] || FUZZTIME=$((MINUTES * 60000 / $(echo "$targets" | wc -l)))ms
 
+# The fuzzer of Go 1.26 can report the end of its time as a failure (golang/go#75804).
+export GOTOOLCHAIN=go1.27.3
+
 failed=''
 for target in $targets; do
 	folder=$(dirname "$target") name=${target#*:}
