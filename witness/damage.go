@@ -67,7 +67,7 @@ func (s *store) mendState() error {
 	if next.ID == 0 {
 		s.log.Warn("the witness has lost its record of votes. It drops its log, "+
 			"and joins as a new witness once the nodes have a quorum without it", "error", err)
-		next = newState()
+		next = newState(s.path(stateName))
 	}
 	if err := s.change(func(st *state) { *st = next }); err != nil {
 		return err

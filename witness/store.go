@@ -56,8 +56,8 @@ type state struct {
 	Lost        lostTail  `json:"lost,omitzero"` // see mayLackEntries
 }
 
-// newState returns the state of a witness that has never voted.
-func newState() state { return state{ID: max(rand.Uint64(), 1)} }
+// newState returns the state of a witness that has never voted. path is its directory, or a file in it.
+func newState(path string) state { return state{ID: point.ID(path, max(rand.Uint64(), 1))} }
 
 // last returns the end of the log.
 func (s *state) last() link.Position {
@@ -173,7 +173,7 @@ func (s *store) load() error {
 	var read state
 	err := readStateFile(s.stateFile(), &read)
 	if errors.Is(err, os.ErrNotExist) && s.ID == 0 {
-		return s.change(func(st *state) { *st = newState() })
+		return s.change(func(st *state) { *st = newState(s.path(stateName)) })
 	}
 	if err != nil {
 		return err

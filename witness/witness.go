@@ -282,7 +282,7 @@ func (w *Witness) takeInfo(info link.Info) bool {
 
 // startAnew makes this a new witness with an empty log.
 func (w *Witness) startAnew() error {
-	next := newState()
+	next := newState(w.cfg.Dir)
 	next.FormerID = w.voter.summary.Load().ID
 	if err := w.voter.change(func(s *state) { *s = next }); err != nil {
 		return err

@@ -5,5 +5,7 @@
 //
 // Each sync is reported to Synced, so that package pointtest knows what would survive a power cut.
 //
+// Each new member gets its ID through ID, so that a seed can decide it.
+//
 // The shipped binaries are built with the tag nopoints. There, At and Step are empty, and Mutex is sync.Mutex.
 package point

@@ -11,6 +11,9 @@ import (
 // At returns nil in this build.
 func At(path, operation string) error { return nil }
 
+// ID returns random.
+func ID(path string, random uint64) uint64 { return random }
+
 // Synced returns err.
 func Synced(fd uintptr, extent Extent, err error) error { return err }
 

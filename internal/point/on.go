@@ -19,6 +19,17 @@ var Observer interface {
 	Synced(fd uintptr, extent Extent)
 }
 
+// IDHook, if set, returns the result of ID. Only an init function may set it.
+var IDHook func(path string, random uint64) uint64
+
+// ID returns the ID for a new member or witness whose files are at path. That is random, unless a test seeds the IDs.
+func ID(path string, random uint64) uint64 {
+	if IDHook == nil {
+		return random
+	}
+	return IDHook(path, random)
+}
+
 // Synced is called with the result of each sync, and returns it.
 func Synced(fd uintptr, extent Extent, err error) error {
 	if Observer != nil && err == nil {

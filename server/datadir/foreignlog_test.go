@@ -29,7 +29,7 @@ func TestRootLeavesAForeignLogFolder(t *testing.T) {
 			return err
 		},
 	} {
-		dir, id := t.TempDir(), newIdentity()
+		dir, id := t.TempDir(), newIdentity("")
 		id.RaftDir, id.Restoring = t.TempDir(), name == "restore"
 		file := filepath.Join(id.RaftDir, "shadow")
 		err := errors.Join(os.WriteFile(file, nil, 0o600), writeIdentity(dir, id), os.Chown(dir, service, service))

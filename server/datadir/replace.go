@@ -18,7 +18,7 @@ func OpenDamaged(path string) (*Dir, error) {
 	if !damage.IsLost(err) {
 		return d, err
 	}
-	d = &Dir{path: path, id: newIdentity(), lost: err}
+	d = &Dir{path: path, id: newIdentity(path), lost: err}
 	d.id.Rejoin = true
 	if d.lock, err = lockDir(path); err != nil {
 		return nil, err
@@ -35,7 +35,7 @@ func (d *Dir) LostIdentity() error { return d.lost }
 //
 // The findings of h in the old data count as repaired. No other method may run meanwhile.
 func (d *Dir) ReplaceMember(cluster uint64, h *damage.History) (folder string, err error) {
-	old, id := d.Identity(), newIdentity()
+	old, id := d.Identity(), newIdentity(d.path)
 	folder = d.File(damagedFolder)
 	if err := removeAll(folder, old.OldRaftDir); err != nil {
 		return "", fmt.Errorf("remove the data that was set aside earlier: %w", err)

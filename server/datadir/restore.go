@@ -50,7 +50,7 @@ func (d *Dir) beginRestore() error {
 	if err := point.RemoveAll(before.RaftDir); err != nil { // does nothing for an empty path
 		return err
 	}
-	id := newIdentity()
+	id := newIdentity(d.path)
 	id.Restoring, id.RestoredAs = true, NewID()
 	if err := d.Save(id); err != nil {
 		return err

@@ -83,7 +83,7 @@ func OpenForSalvage(path string) (*Dir, error) {
 	return openWith(path, func(d *Dir) (err error) {
 		d.id, err = readOwnIdentity(path)
 		if IsLost(err) {
-			d.id, d.lost, err = newIdentity(), err, nil
+			d.id, d.lost, err = newIdentity(path), err, nil
 		}
 		if err != nil || CheckNoSalvage(path) != nil { // during a salvage, the files may belong to two members
 			return err
