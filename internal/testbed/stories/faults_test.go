@@ -56,20 +56,28 @@ func (s *story) round() {
 	s.awaitProgressOfQuorum()
 }
 
-// addFault hits the leader half of the time.
+// addFault hits the leader half of the time. The seed does not decide which board leads, and so not which ones are off.
+// To keep the list of faults the same, a board that is off starts for its fault.
 func (s *story) addFault() {
-	fault := faults[s.random.IntN(len(faults))]
-	victim, atLeader := s.anyBoard(), s.random.IntN(2) == 0
+	kind := s.random.IntN(len(faults))
+	place := s.random.IntN(len(s.boards))
+	atLeader := s.random.IntN(2) == 0
+	s.faultList = append(s.faultList, fmt.Sprintf("fault %d at board %d; at the leader: %t", kind, place, atLeader))
+
+	victim := s.boards[place]
 	if leader := s.leader(); leader != nil && atLeader {
 		victim = leader
 	}
-	if victim.process == nil {
-		s.step("start %s", victim.name)
-		s.start(victim)
-		return
-	}
+	s.startIfOff(victim)
 	s.startBurst()
-	fault(s, victim)
+	faults[kind](s, victim)
+}
+
+func (s *story) startIfOff(b *board) {
+	if b.process == nil {
+		s.step("start %s", b.name)
+		s.start(b)
+	}
 }
 
 // startBurst starts writes at all members, and returns while they are on their way. So a fault hits entries that
@@ -276,18 +284,22 @@ func (s *story) mendDisk(b *board) {
 // are left. It is the last fault of a story, since the board may not vote until it is healed.
 func (s *story) damage() {
 	b := s.anyBoard()
-	if len(s.boards) < 3 || b.process == nil {
+	if len(s.boards) < 3 {
 		return
 	}
 	dir := filepath.Join(s.dir, b.name)
 	older, err := damagetest.Read(dir)
 	membertest.Must(s.t, err)
+	s.startIfOff(b)
 	s.startBurst()
 	s.kill(b)
+
 	files, err := damagetest.Read(dir)
 	membertest.Must(s.t, err)
 	names, kind := files.Used(), damagetest.ContentKinds[s.random.IntN(len(damagetest.ContentKinds))]
-	d := damagetest.Choose(s.random, kind, names[s.random.IntN(len(names))], files, []damagetest.Files{older})
+	s.faultList = append(s.faultList, fmt.Sprint("damage: ", kind))
+	places := rand.New(rand.NewPCG(s.random.Uint64(), 0)) // the files differ between runs
+	d := damagetest.Choose(places, kind, names[places.IntN(len(names))], files, []damagetest.Files{older})
 	s.step("damage %s: %v", b.name, d)
 	membertest.Must(s.t, d.Apply(dir))
 	s.records.forgetMember(b.id) // it may have to join as a new member

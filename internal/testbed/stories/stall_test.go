@@ -14,7 +14,8 @@ import (
 func (s *story) stallAlone() {
 	boards := s.memberBoards()
 	b := boards[s.random.IntN(len(boards))]
-	if leader := s.leader(); leader != nil && s.random.IntN(2) == 0 {
+	atLeader := s.random.IntN(2) == 0
+	if leader := s.leader(); leader != nil && atLeader {
 		b = leader
 	}
 	s.startBurst()
