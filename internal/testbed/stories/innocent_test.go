@@ -32,31 +32,27 @@ type innocentStory struct {
 
 // TestInnocentOwner switches retired boards, a clone, a neighbour and rehearsals on and off. The site must serve
 // without a command, and keep its data.
-func TestInnocentOwner(all *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*ownerSeeds; seed++ {
-		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			skipAfterFailure(t, all)
-			sim.Run(t, func(t *testing.T, network *sim.Network) {
-				shape := siteShapes[seed%uint64(len(siteShapes))]
-				s := &innocentStory{ownerStory: newOwnerStory(t, network, shape, seed)}
-				defer s.end()
-				if !shape.witness && s.random.IntN(3) > 0 {
-					s.moveToNewBoards(1 + 2*s.random.IntN(2))
-				}
-				s.cluster = s.clusterOf(s.site[0])
-				s.addVisitors()
-				for range 4 {
-					s.bootInAnyOrder()
-					s.wantProduction()
-				}
-				for _, b := range s.visitors {
-					s.switchOff(b)
-				}
-				s.wantProduction()
-			})
-		})
+func TestInnocentOwner(t *testing.T) { tellSeeds(t, *ownerSeeds, tellOfInnocentOwner) }
+
+func tellOfInnocentOwner(t *testing.T, network *sim.Network, seed uint64) {
+	shape := siteShapes[seed%uint64(len(siteShapes))]
+	s := &innocentStory{ownerStory: newOwnerStory(t, network, shape, seed)}
+	defer s.end()
+
+	if !shape.witness && s.random.IntN(3) > 0 {
+		s.moveToNewBoards(1 + 2*s.random.IntN(2))
 	}
+	s.cluster = s.clusterOf(s.site[0])
+	s.addVisitors()
+
+	for range 4 {
+		s.bootInAnyOrder()
+		s.wantProduction()
+	}
+	for _, b := range s.visitors {
+		s.switchOff(b)
+	}
+	s.wantProduction()
 }
 
 // restoreOn makes a stopped board the only member of a cluster with the data on a card.

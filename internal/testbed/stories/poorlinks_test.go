@@ -2,7 +2,6 @@ package stories
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -168,15 +167,7 @@ func TestPausesCauseNoElection(t *testing.T) {
 }
 
 // TestPoorLinks has the stories of slow cards on poor lines, with pauses and outages.
-func TestPoorLinks(all *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+max(*seeds/4, 1); seed++ {
-		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			skipAfterFailure(t, all)
-			sim.Run(t, func(t *testing.T, network *sim.Network) { tellOnPoorLinks(t, network, seed) })
-		})
-	}
-}
+func TestPoorLinks(t *testing.T) { tellSeeds(t, max(*seeds/4, 1), tellOnPoorLinks) }
 
 // tellOnPoorLinks runs the story of a seed. Sixty seeds in a row have each shape with each card and each line.
 func tellOnPoorLinks(t *testing.T, network *sim.Network, seed uint64) {

@@ -2,7 +2,6 @@ package stories
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -50,15 +49,7 @@ type slowStory struct {
 	line    sim.Line // between all boards
 }
 
-func TestSlowCards(all *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+max(*seeds/4, 1); seed++ {
-		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			skipAfterFailure(t, all)
-			sim.Run(t, func(t *testing.T, network *sim.Network) { tellSlowly(t, network, seed) })
-		})
-	}
-}
+func TestSlowCards(t *testing.T) { tellSeeds(t, max(*seeds/4, 1), tellSlowly) }
 
 // newSlowStory returns a story without boards. The caller must call end.
 func newSlowStory(t *testing.T, network *sim.Network, seed uint64) *slowStory {

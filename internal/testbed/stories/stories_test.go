@@ -2,12 +2,10 @@ package stories
 
 import (
 	"flag"
-	"fmt"
 	"runtime/debug"
 	"slices"
 	"testing"
 
-	"limpet/internal/testbed/sim"
 	"limpet/testtime"
 )
 
@@ -25,15 +23,7 @@ func defaultSeeds() uint64 {
 	return testtime.Size[uint64](4, 200) // one of each shape
 }
 
-func TestStories(all *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
-		all.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			t.Parallel()
-			skipAfterFailure(t, all)
-			sim.Run(t, func(t *testing.T, network *sim.Network) { tell(t, network, seed) })
-		})
-	}
-}
+func TestStories(t *testing.T) { tellSeeds(t, *seeds, tell) }
 
 func hasRaceDetector() bool {
 	info, ok := debug.ReadBuildInfo()
