@@ -53,7 +53,7 @@ jobs:
         part: [aged, backup, board, board-three, board-witness, broken, broken-chaos, chaos, console, disaster,
           etcd-common, etcd-ctl, etcd-e2e, fuzz, hosts, install, k3s, kube, measurements, memory-128, memory-256,
           memory-64, memory-keys, mutants, network, node, pairs, platforms, pods, race, release, released,
-          reproducible-32, reproducible-64, rotations, scenarios, side, sites, stories, unit]
+          reproducible-32, reproducible-64, rotations, scenarios, search, side, sites, stories, unit]
     steps:
       - *checkout
       - *node
@@ -70,6 +70,7 @@ jobs:
       matrix:
         target:
           - fuzz MINUTES=180
+          - search SEEDS=10000
           - sweep SEED=${{ github.run_number }}
           - pairs SEED=${{ github.run_number }}
           - mutants SEED=${{ github.run_number }}

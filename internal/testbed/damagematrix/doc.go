@@ -21,6 +21,7 @@
 //
 //	make damage                  # all cases, with the table of outcomes
 //	make damage SEEDS=5          # five times as many
+//	make damage SEED=100         # others
 //	make damage CASE=two/witness # some, selected as by go test -run; RUNS=N repeats them
 //	make damage-broken           # each build that is broken on purpose must fail a case
 package damagematrix

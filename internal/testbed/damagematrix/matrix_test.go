@@ -19,6 +19,7 @@ import (
 
 var (
 	seeds    = flag.Int("seeds", 1, "cases for each combination; files of many blocks get seven times as many")
+	first    = flag.Int("first-seed", 1, "seed of the first case of each combination")
 	oneIn    = flag.Uint64("one-in", 120, "run only one in so many cases")
 	showLogs = flag.Bool("logs", false, "show the logs of the machines if a case fails")
 	thorough = flag.Bool("thorough", false, "also run all rows, and the cases with read errors, which need root")
@@ -79,7 +80,7 @@ func cellJobs(s shape, p *template) (jobs []job) {
 			counts := casesByClass(files)
 			for _, class := range slices.Sorted(maps.Keys(counts)) {
 				for n := range counts[class] * len(kinds) {
-					kind, seed := kinds[n%len(kinds)], 1+n/len(kinds)
+					kind, seed := kinds[n%len(kinds)], *first+n/len(kinds)
 					jobs = append(jobs, job{cell: cell{s.name, victim, state, class, kind, seed}})
 				}
 			}
@@ -124,7 +125,8 @@ func (x *matrix) run(t *testing.T, j job) {
 	x.note(j, result)
 	if result == failed {
 		w.stop() // it may have crashed, or kept goroutines of the case
-		t.Fatalf("\n%s\n%smake damage CASE=%s/%s SEEDS=%d", text, repeatText, j.Shape, j.name(), *seeds)
+		t.Fatalf("\n%s\n%smake damage CASE=%s/%s SEED=%d SEEDS=%d",
+			text, repeatText, j.Shape, j.name(), *first, *seeds)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -23,8 +23,11 @@
 //   - no write succeeds for half a minute, although a quorum can talk;
 //   - a call fails at a member whose stalled disk is the only fault.
 //
-// The scheduler and raft's timeouts are not seeded. So a seed that has failed may need many runs to fail again:
+// The seed decides the list of faults, the members' IDs and the time of day. The scheduler and raft's timeouts are not
+// seeded, and so neither is which board leads, nor what its files have. A seed that has failed may thus need many runs
+// to fail again. Keep it in failedSeeds (seeds_test.go).
 //
+//	make search               # seeds that no run has used
 //	make sim SEEDS=5000       # more seeds
 //	make sim SEED=17 RUNS=200 # one seed, again and again
 //	make sim-broken           # each build that is broken on purpose must fail a story
@@ -68,7 +71,8 @@
 // directory, restore, recover, put in an old, a cloned or a new card, remove a member, switch off and on, and pull a
 // cable. Each second, a client writes on each board, and reads on the others. A story fails if
 //
-//   - two histories take writes at the same time, unless a cable or a card has hidden one of them (owner_test.go);
+//   - two histories take writes at the same time, unless a cable, a card or a power switch has hidden one of them
+//     (owner_test.go);
 //
 //   - such histories do not both report the other within a minute;
 //
