@@ -173,6 +173,21 @@ func TestWitnessSettings(t *testing.T) {
 	m.checkNothingLeft(before)
 }
 
+// TestSecondWitness checks that the scripts of a witness ask that one, and not the first one of the machine.
+func TestSecondWitness(t *testing.T) {
+	t.Parallel()
+	m, from := newMachineAndMirror(t)
+	m.writeUnreachableInvite()
+	const invite, name = "--witness /root/here/invite", "INSTALL_LIMPET_NAME=b"
+	m.Install(from, invite+" --listen-status-address off").MustSucceed()
+	m.Install(from, invite+" --name second", name).MustSucceed()
+
+	m.Install(from, invite+" --log-level debug", name).MustSucceed()
+	if text := m.Must("limpet-b-uninstall.sh 2>&1"); strings.Contains(text, "cannot be asked") {
+		t.Errorf("the uninstaller has not asked its witness:\n%s", text)
+	}
+}
+
 // TestWitnessWithOpenRC installs a witness with busybox's shell, restarts it, and uninstalls it.
 func TestWitnessWithOpenRC(t *testing.T) {
 	t.Parallel()
