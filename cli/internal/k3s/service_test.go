@@ -103,3 +103,19 @@ func TestServiceOfAnotherName(t *testing.T) {
 		}
 	}
 }
+
+// TestWrapperOfAnotherName checks that a script which may move the data counts only if it starts a server.
+func TestWrapperOfAnotherName(t *testing.T) {
+	const unit = "[Service]\nExecStart=/opt/run.sh\n"
+	for script, isRefused := range map[string]bool{
+		"exec k3s server --data-dir /ssd":                           true,
+		"exec \"$K3S\" \\\n server --data-dir /ssd":                 true,
+		"exec k3s agent --data-dir /ssd":                            false,
+		"# copies the k3s server\nrclone --config c sync /srv nas:": false,
+	} {
+		all := files{"/etc/systemd/system/k3s-job.service": unit, "/opt/run.sh": "#!/bin/sh\n" + script}
+		if err := machine(t, all).CheckOwnFileCounts(); (err != nil) != isRefused {
+			t.Errorf("%q: got %v, want a refusal: %t", script, err, isRefused)
+		}
+	}
+}
