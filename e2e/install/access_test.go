@@ -98,6 +98,7 @@ func TestDamagedListStopsNoMember(t *testing.T) {
 	m.Must("printf 'a second list, cut' >>/etc/lists/crl")
 	checkSays(t, m.waitWarning("certificate-unusable").Text, "/etc/lists/crl")
 	checkSays(t, m.typeRefused("INSTALL_LIMPET_FORCE_RESTART=true sh install.sh"), "/etc/lists/crl", "damaged")
+	m.Start("no restart", "limpet config set --log-level debug").MustFail("damaged")
 	if now := m.Must(showPID); now != pid {
 		t.Errorf("the member's process was %s, and is now %s", pid, now)
 	}

@@ -6,11 +6,13 @@ import (
 
 	"limpet/certs/certtest"
 	"limpet/server"
+	"limpet/server/servertest"
 )
 
 func TestCheckSecrets(t *testing.T) {
 	ca := certtest.NewCA(t, "ca")
 	pair, other := ca.Issue(certtest.Leaf{}), ca.Issue(certtest.Leaf{})
+	withToken := servertest.Folder(t, servertest.Files{"token": "0123456789abcdef0123456789abcdef\n"})
 	for name, c := range map[string]struct {
 		change func(*server.Config)
 		want   string
@@ -24,6 +26,7 @@ func TestCheckSecrets(t *testing.T) {
 		"a damaged token": {func(c *server.Config) { c.TokenFile = pair.CertFile }, ""},
 		"a key for JWTs":  {func(c *server.Config) { c.Login.Token = "jwt,sign-method=RS256,pub-key=/typo" }, "/typo"},
 		"limpet's own":    {func(c *server.Config) { c.AutoTLS, c.ClientTLS.Cert, c.ClientTLS.Key = true, "", "" }, ""},
+		"a stored token":  {func(c *server.Config) { c.DataDir, c.PeerTLS.Cert = withToken, "/typo" }, "/typo"},
 		"a file that is not used": {
 			func(c *server.Config) { c.ListenClientURLs, c.ClientTLS.Cert = nil, "/typo" }, "",
 		},
