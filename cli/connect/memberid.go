@@ -33,11 +33,12 @@ func (mc *Client) memberAt(ctx context.Context, endpoint string) (string, error)
 	ctx, cancel := context.WithTimeout(ctx, mc.Timeout)
 	defer cancel()
 	id, err := probe.memberOverHTTP(ctx, endpoint)
-	if err == nil || ctx.Err() != nil || isForeignCertificate(err) {
+	isStranger := isForeignCertificate(err) && mc.httpEndpoint == ""
+	if err == nil || ctx.Err() != nil || isStranger {
 		return id, err
 	}
 
-	// HTTP may have a port of its own, or refuse this host name.
+	// HTTP may have a port and a certificate of its own, or refuse this host name.
 	client, err := probe.EtcdClient(endpoint)
 	if err != nil {
 		return "", err
