@@ -282,3 +282,42 @@ func TestLargeObjectsAreReadInBoundedMemory(t *testing.T) {
 		t.Errorf("%d bytes were on their way, want about %d at most", place.mostOpen, readAheadBytes)
 	}
 }
+
+// narrowPlace refuses a read while ten others are on their way.
+type narrowPlace struct {
+	*memoryPlace
+	slots chan struct{}
+}
+
+func (p *narrowPlace) Read(ctx context.Context, name string, limit int64) ([]byte, error) {
+	select {
+	case p.slots <- struct{}{}:
+		defer func() { <-p.slots }()
+	default:
+		return nil, errors.New("please reduce your request rate")
+	}
+
+	time.Sleep(time.Second)
+	return p.memoryPlace.Read(ctx, name, limit)
+}
+
+func TestStoreThatLimitsConcurrentReads(t *testing.T) {
+	c := newTestCluster(t, 1)
+	for i := range 100 {
+		c.put("k", fmt.Sprint(i))
+		c.ship()
+	}
+
+	l := c.line()
+	objects, read := l.objects.sorted(), 0
+	testtime.Simulate(t, func(t *testing.T) {
+		l.place = &narrowPlace{c.place, make(chan struct{}, 10)}
+		check(t, l.readOverlapped(t.Context(), objects, func(int, []sqlstore.Update) error {
+			read++
+			return nil
+		}))
+	})
+	if read != len(objects) {
+		t.Errorf("read %d objects of %d", read, len(objects))
+	}
+}
