@@ -110,6 +110,10 @@ func TestWrapperOfAnotherName(t *testing.T) {
 	for script, isRefused := range map[string]bool{
 		"exec k3s server --data-dir /ssd":                           true,
 		"exec \"$K3S\" \\\n server --data-dir /ssd":                 true,
+		`exec "$BIN" server --data-dir /ssd`:                        true,
+		`ARGS="server --data-dir /ssd"; exec k3s $ARGS`:             true,
+		"exec k3s --debug server --data-dir /ssd":                   true,
+		`echo "copying the k3s server"; rclone --config c sync`:     false,
 		"exec k3s agent --data-dir /ssd":                            false,
 		"# copies the k3s server\nrclone --config c sync /srv nas:": false,
 	} {
