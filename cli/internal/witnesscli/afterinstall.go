@@ -42,6 +42,9 @@ func reportStart(out, warnings io.Writer, program, address string, fetch func(st
 		return
 	case address == "":
 		address = "127.0.0.1:" + witnessStatusPort
+		if first, _ := localAddress(); first != ":"+witnessStatusPort { // without the flag, status asks that witness
+			command += " --address " + address
+		}
 	default:
 		command += " --address " + shell.Word(address)
 	}
