@@ -180,7 +180,7 @@ func TestSecondWitness(t *testing.T) {
 	m.writeUnreachableInvite()
 	const invite, name = "--witness /root/here/invite", "INSTALL_LIMPET_NAME=b"
 	m.Install(from, invite+" --listen-status-address off").MustSucceed()
-	m.Install(from, invite+" --name second", name).MustSucceed()
+	m.Install(from, invite+" --name second --listen-peer-address off", name).MustSucceed()
 
 	m.Install(from, invite+" --log-level debug", name).MustSucceed()
 	if text := m.Must("limpet-b-uninstall.sh 2>&1"); strings.Contains(text, "cannot be asked") {
