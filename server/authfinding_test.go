@@ -34,6 +34,7 @@ func testLostAuthIsOneFinding(t *testing.T) {
 	for last, cfg := range cfgs {
 		mustDo(t, servers[last].Stop())
 		mustDo(t, authmark.Mark{State: authmark.On, Cluster: "1"}.Save(cfg.DataDir))
+		cfg.Heartbeat, cfg.Election = DefaultConfig().Heartbeat, DefaultConfig().Election // as startAll has set them
 		waiting, err := Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
 		mustDo(t, err)
 		t.Cleanup(func() { _ = waiting.Stop() })
