@@ -23,6 +23,14 @@ func purgeScript(t *testing.T) string {
 	return functions
 }
 
+func needPurge(t *testing.T) {
+	t.Helper()
+	linuxtest.Need(t, "the Debian package")
+	if exec.Command("find", "--version").Run() != nil {
+		t.Skip("the script needs GNU find")
+	}
+}
+
 // TestPurgeHasTheSameNames fails if a list of this package changes, and prints the new line for the script.
 func TestPurgeHasTheSameNames(t *testing.T) {
 	const suffixes = `(\.damaged)?(\.copy)?(\.tmp)?` // see mainName
@@ -47,10 +55,7 @@ func TestPurgeHasTheSameNames(t *testing.T) {
 
 // TestPurgeKeepsWhatEraseKeeps has a --wal-dir within the data directory, which the owner uses, too.
 func TestPurgeKeepsWhatEraseKeeps(t *testing.T) {
-	linuxtest.Need(t, "the Debian package")
-	if exec.Command("find", "--version").Run() != nil {
-		t.Skip("the script needs GNU find")
-	}
+	needPurge(t)
 	newDir := func() string {
 		dir := t.TempDir()
 		makeTestMember(t, dir, dir+"/wal", "old")
@@ -74,5 +79,17 @@ func TestPurgeKeepsWhatEraseKeeps(t *testing.T) {
 		if !strings.Contains(string(said), name) {
 			t.Errorf("the purge says %q, want it to name %s", said, name)
 		}
+	}
+}
+
+// TestPurgeOfAMountedDisk checks that the purge does not advise moving lost+found: a member starts beside it.
+func TestPurgeOfAMountedDisk(t *testing.T) {
+	needPurge(t)
+	dir := servertest.Folder(t, servertest.Files{"lost+found/": ""})
+
+	said, err := exec.Command("sh", "-ec", purgeScript(t)+`remove_if_empty "$0"`, dir).CombinedOutput()
+	noError(t, err)
+	if len(said) != 0 {
+		t.Errorf("the purge says %q, want nothing", said)
 	}
 }
