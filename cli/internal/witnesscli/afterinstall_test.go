@@ -2,6 +2,8 @@ package witnesscli
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -11,7 +13,20 @@ import (
 	"limpet/witness"
 )
 
+// installWitness gives this machine a witness with these settings.
+func installWitness(t *testing.T, settings string) {
+	t.Helper()
+	before := InstalledFile
+	t.Cleanup(func() { InstalledFile = before })
+
+	InstalledFile = filepath.Join(t.TempDir(), "witness.env")
+	if err := os.WriteFile(InstalledFile, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestReportStart(t *testing.T) {
+	installWitness(t, "")
 	const never = time.Hour
 	texts := map[string]string{}
 	for name, c := range map[string]struct {
@@ -49,4 +64,21 @@ func TestReportStart(t *testing.T) {
 		})
 	}
 	golden.Cases(t, texts)
+}
+
+// TestAdviceForSecondWitness has a second witness at the default address. Without a flag, status asks the first one.
+func TestAdviceForSecondWitness(t *testing.T) {
+	fetch := func(string) (*witness.Status, error) {
+		return &witness.Status{Voter: true, Boards: []witness.BoardStatus{{Connected: true}}}, nil
+	}
+
+	for _, first := range []string{"127.0.0.1:2392", "off"} {
+		installWitness(t, witnessVariable("listen-status-address")[0]+"="+first+"\n")
+		var out strings.Builder
+		reportStart(&out, &out, "limpet", "", fetch)
+
+		if want := "limpet witness status --address 127.0.0.1:2391\n"; !strings.HasSuffix(out.String(), want) {
+			t.Errorf("beside a witness at %s: got %q, want the advice %q", first, &out, want)
+		}
+	}
 }
