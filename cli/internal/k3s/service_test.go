@@ -113,13 +113,23 @@ func TestWrapperOfAnotherName(t *testing.T) {
 		`exec "$BIN" server --data-dir /ssd`:                        true,
 		`ARGS="server --data-dir /ssd"; exec k3s $ARGS`:             true,
 		"exec k3s --debug server --data-dir /ssd":                   true,
+		`CMD="/usr/local/bin/k3s server"; exec $CMD --data-dir /s`:  true,
+		`export K3S_DATA_DIR=/ssd; exec sh -c "k3s server"`:         true,
+		"export K3S_DATA_DIR=/ssd; echo up; k3s server; sync":       true,
+		`export K3S_DATA_DIR=/ssd; exec "$BIN" server "$@"`:         true,
+		`echo "k3s server backup started"; rclone --config c sync`:  false,
+		"rclone --config c sync /srv nas: # k3s server files":       false,
 		`echo "copying the k3s server"; rclone --config c sync`:     false,
 		"exec k3s agent --data-dir /ssd":                            false,
 		"# copies the k3s server\nrclone --config c sync /srv nas:": false,
 	} {
 		all := files{"/etc/systemd/system/k3s-job.service": unit, "/opt/run.sh": "#!/bin/sh\n" + script}
-		if err := machine(t, all).CheckOwnFileCounts(); (err != nil) != isRefused {
+		err := machine(t, all).CheckOwnFileCounts()
+		if (err != nil) != isRefused {
 			t.Errorf("%q: got %v, want a refusal: %t", script, err, isRefused)
+		}
+		if err != nil && !strings.Contains(err.Error(), "a name that does not begin with k3s-") {
+			t.Errorf("%q: got %v, want a remedy for a service that is no server", script, err)
 		}
 	}
 }
