@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -73,6 +74,26 @@ type localMember struct {
 	membersFromPeers []*txn.Member // the cluster's members as another member has named them, until raft does
 	stage            Stage
 	recoveredAs      string // the cluster that was recovered from this one, in words; see takeRecoveredAs
+
+	strangers []uint64 // the members of other clusters that have called; guarded by mu
+}
+
+// noteStranger counts a call from outside the cluster.
+func (l *localMember) noteStranger(h peer.Hello) {
+	l.strangerCalls.Add(1)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if h.Cluster != 0 && !slices.Contains(l.strangers, h.ID) {
+		l.strangers = append(l.strangers, h.ID)
+	}
+}
+
+// countStrangers returns how many members of other clusters have called.
+func (l *localMember) countStrangers() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.strangers)
 }
 
 // setRecoveredAs notes that this member's cluster was recovered as another one, which text

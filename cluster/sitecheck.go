@@ -56,24 +56,34 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 	if state := s.self.Identity().Site; !state.IsNew && state.YieldsTo == 0 && !s.hasMetStranger.Load() {
 		describe = s.describeQuickly
 	}
+
 	var pausedUntil time.Time
+	var pausedFor int // the number of strangers; one more may complete the other cluster's quorum
 	for pause := retryPause; ; pause, describe = min(pause+retryPause, maxLookPause), s.describeAll {
+		before, strangers := s.self.Identity().Site, s.self.countStrangers()
 		sight := s.sightOf(describe(ctx))
 		verdict, rival := sight.Decide()
 		if verdict != site.Pause {
 			pausedUntil = time.Time{}
-		} else if pausedUntil.IsZero() {
-			pausedUntil = time.Now().Add(s.timeToElect())
+		} else if pausedUntil.IsZero() || pausedFor != strangers {
+			pausedUntil, pausedFor = time.Now().Add(s.timeToElect()), strangers
 		} else if time.Now().After(pausedUntil) {
 			verdict = site.Proceed
 		}
+
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped while the member looked for other clusters: %w", ctx.Err())
 		}
 		if verdict == site.Yield && sight.Own.FollowsByItself(&rival) {
 			return fmt.Errorf("%w (as cluster %s, by %s)", ErrRecovered, rival.ID, rival.Names())
 		}
-		if err := s.act(&sight, verdict, &rival); err != nil || verdict == site.Proceed {
+
+		err := s.act(&sight, verdict, &rival)
+		if err == nil && verdict == site.Proceed && before.IsNew && s.self.countStrangers() != strangers {
+			// The newcomer may have seen this cluster as new, and then counts on it to yield.
+			verdict, err = site.Pause, s.self.changeIdentity(func(id *Identity) error { id.Site = before; return nil })
+		}
+		if err != nil || verdict == site.Proceed {
 			return err
 		}
 		wait.SleepOrWake(ctx.Done(), s.self.wake, pause)
