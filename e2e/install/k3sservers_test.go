@@ -227,7 +227,7 @@ func TestK3sFoundersErr(t *testing.T) {
 	servers[0].Must("systemctl stop limpet-backup-files.timer")
 	key := recoveryKeyPattern.FindString(servers[1].typeLine(enableBackup))
 	const countMembers = "ls /mnt/nas/limpet/*/settings | cut -d - -f 2 | sort -u | wc -l"
-	servers[0].waitOutput(countMembers, "^2") // the third user has another ID
+	servers[0].waitOutput(countMembers, "^3")
 	for _, m := range servers {
 		m.Poweroff()
 	}
