@@ -26,7 +26,7 @@ func (a *admission) admit(h peer.Hello) *peer.Refusal {
 	isTwin := h.ID == id.Member && h.Instance != a.self.instance
 	isLook := h.Purpose == peer.Ask && h.Looks && (isTwin || isOutside && h.Cluster != 0)
 	if isOutside || isTwin {
-		a.self.noteStranger(h)
+		a.self.strangerCalls.Add(1)
 	}
 	if isTwin && !isLook {
 		return &peer.Refusal{Code: peer.Copy, Text: fmt.Sprintf("member %x is already running here as another "+

@@ -350,6 +350,9 @@ const healthRequest = "health"
 func (c *peerClient) serveDescribe(ctx context.Context, r *wrapperspb.BytesValue) (*wrapperspb.BytesValue, error) {
 	d := c.describeSelf(ctx, string(r.Value))
 	d.Hints = c.self.cfg.Roster.hints()
+	if claim := c.self.claim.Load(); claim != nil {
+		d.Site.State = *claim
+	}
 	return jsonReply(d)
 }
 

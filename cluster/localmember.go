@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -61,6 +60,8 @@ type localMember struct {
 	note          atomic.Pointer[site.Note] // as last read or written
 	strangerCalls atomic.Uint64             // counts the calls of processes outside the cluster
 
+	claim atomic.Pointer[site.State] // if set, others see it in place of the stored state; see SiteCheck.claimTurn
+
 	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog
 
 	identityMu point.Mutex // held while the identity is changed and written; locked before mu
@@ -74,26 +75,6 @@ type localMember struct {
 	membersFromPeers []*txn.Member // the cluster's members as another member has named them, until raft does
 	stage            Stage
 	recoveredAs      string // the cluster that was recovered from this one, in words; see takeRecoveredAs
-
-	strangers []uint64 // the members of other clusters that have called; guarded by mu
-}
-
-// noteStranger counts a call from outside the cluster.
-func (l *localMember) noteStranger(h peer.Hello) {
-	l.strangerCalls.Add(1)
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if h.Cluster != 0 && !slices.Contains(l.strangers, h.ID) {
-		l.strangers = append(l.strangers, h.ID)
-	}
-}
-
-// countStrangers returns how many members of other clusters have called.
-func (l *localMember) countStrangers() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.strangers)
 }
 
 // setRecoveredAs notes that this member's cluster was recovered as another one, which text

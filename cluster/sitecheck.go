@@ -22,6 +22,8 @@ const (
 	lookInterval = 30 * time.Second
 	// maxLookPause is the longest pause between two looks of a member that waits.
 	maxLookPause = 5 * time.Second
+	// timeToYield is how long a running member without a leader needs to stop for its successor; see Watch.
+	timeToYield = 2 * discoveryInterval
 )
 
 // SiteCheck looks for the other clusters of this member's site, and acts on the rules of package site.
@@ -57,37 +59,51 @@ func (s *SiteCheck) AwaitTurn(ctx context.Context) error {
 		describe = s.describeQuickly
 	}
 
+	defer s.self.claim.Store(nil)
 	var pausedUntil time.Time
-	var pausedFor int // the number of strangers; one more may complete the other cluster's quorum
 	for pause := retryPause; ; pause, describe = min(pause+retryPause, maxLookPause), s.describeAll {
-		before, strangers := s.self.Identity().Site, s.self.countStrangers()
+		calls := s.self.strangerCalls.Load()
 		sight := s.sightOf(describe(ctx))
-		verdict, rival := sight.Decide()
-		if verdict != site.Pause {
-			pausedUntil = time.Time{}
-		} else if pausedUntil.IsZero() || pausedFor != strangers {
-			pausedUntil, pausedFor = time.Now().Add(s.timeToElect()), strangers
-		} else if time.Now().After(pausedUntil) {
-			verdict = site.Proceed
-		}
-
 		if ctx.Err() != nil {
 			return fmt.Errorf("stopped while the member looked for other clusters: %w", ctx.Err())
 		}
+
+		verdict, rival := sight.Decide()
+		if verdict == site.Pause && pausedUntil.IsZero() {
+			pausedUntil = time.Now().Add(s.timeToElect())
+		}
+		switch {
+		case verdict == site.Yield:
+			s.self.claim.Store(nil)
+			pausedUntil = time.Time{}
+		case verdict == site.Pause && time.Now().Before(pausedUntil):
+			pause = retryPause
+		case sight.Own.IsNew && s.self.claim.Load() == nil:
+			s.claimTurn(&sight)
+			pausedUntil = time.Now().Add(timeToYield + s.timeToElect())
+			if verdict == site.Pause || s.self.strangerCalls.Load() != calls {
+				continue // a member that has seen this cluster as new counts on it to yield
+			}
+		default:
+			verdict = site.Proceed
+		}
+
 		if verdict == site.Yield && sight.Own.FollowsByItself(&rival) {
 			return fmt.Errorf("%w (as cluster %s, by %s)", ErrRecovered, rival.ID, rival.Names())
 		}
-
-		err := s.act(&sight, verdict, &rival)
-		if err == nil && verdict == site.Proceed && before.IsNew && s.self.countStrangers() != strangers {
-			// The newcomer may have seen this cluster as new, and then counts on it to yield.
-			verdict, err = site.Pause, s.self.changeIdentity(func(id *Identity) error { id.Site = before; return nil })
-		}
-		if err != nil || verdict == site.Proceed {
+		if err := s.act(&sight, verdict, &rival); err != nil || verdict == site.Proceed {
 			return err
 		}
 		wait.SleepOrWake(ctx.Done(), s.self.wake, pause)
 	}
+}
+
+// claimTurn shows others this new cluster as one that has served. Members without a leader then yield to it. Nothing
+// is stored, so it can still yield itself if they elect one first.
+func (s *SiteCheck) claimTurn(sight *site.Sight) {
+	state := sight.Own.State
+	state.Record(sight, site.Proceed, nil, "")
+	s.self.claim.Store(&state)
 }
 
 // timeToElect returns how long another cluster may need to open its logs, and for two elections. Its disks are taken

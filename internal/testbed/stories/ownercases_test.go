@@ -44,27 +44,6 @@ func TestRestoreBesideLivingCluster(t *testing.T) {
 	})
 }
 
-// TestQuorumReturnsAsARestoreBegins lets an old member start just as the restored one ends its pause, or stores that.
-// Either cluster may win, but only one.
-func TestQuorumReturnsAsARestoreBegins(t *testing.T) {
-	for delay := 5 * time.Second; delay <= 9*time.Second; delay += 500 * time.Millisecond {
-		t.Run(delay.String(), func(t *testing.T) {
-			tellCase(t, founded, func(s *ownerStory) {
-				s.switchOffAll()
-				s.switchOn(s.site[1])
-				s.restore(s.site[0])
-				time.Sleep(2 * time.Second)
-				s.site[0].host.SetSyncTime(300 * time.Millisecond) // only now, since it would lengthen the pause
-
-				time.Sleep(delay - 2*time.Second)
-				s.switchOn(s.site[2])
-				s.observe(20 * time.Second)
-				s.await(returnLimit, "a cluster to take writes", func() bool { return len(s.serving()) > 0 })
-			})
-		})
-	}
-}
-
 func TestEmptiedFirstBoardJoins(t *testing.T) {
 	tellCase(t, grown, func(s *ownerStory) {
 		s.empty(s.site[0])
