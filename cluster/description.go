@@ -351,7 +351,7 @@ func (c *peerClient) serveDescribe(ctx context.Context, r *wrapperspb.BytesValue
 	d := c.describeSelf(ctx, string(r.Value))
 	d.Hints = c.self.cfg.Roster.hints()
 	if claim := c.self.claim.Load(); claim != nil {
-		d.Site.State = *claim
+		d.Site.State, d.Site.Claims = *claim, true
 	}
 	return jsonReply(d)
 }

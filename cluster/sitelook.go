@@ -162,6 +162,10 @@ func clusterOf(d *Description) site.Cluster {
 // addMember adds d to its cluster among all, and keeps them in the order of their IDs.
 func (s *SiteCheck) addMember(all []site.Cluster, d, own *Description) []site.Cluster {
 	member := clusterOf(d)
+	if d.Site.Claims && own.Site.IsNew { // two new clusters keep their order, or each would wait for the other
+		member.IsNew = true
+	}
+
 	i, isKnown := slices.BinarySearchFunc(all, member, site.CompareIDs)
 	if !isKnown {
 		all = slices.Insert(all, i, member)

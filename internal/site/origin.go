@@ -102,6 +102,9 @@ type Member struct {
 	WouldFound  bool  `json:"would_found,omitempty"` // it is empty, and begins a cluster alone unless it finds one
 	Joins       ID    `json:"joins,omitempty"`       // the cluster for which it has left State.Left
 	Revision    int64 `json:"revision,omitempty"`    // 0 until it has opened its database
+
+	// Claims means that its cluster is new, but shows State as it will be once it serves.
+	Claims bool `json:"claims,omitempty"`
 }
 
 // Settings has what the rules need to know of a member's settings and files.

@@ -91,7 +91,10 @@ func (s *Sight) stillYields() bool {
 	if id == own.ID {
 		return !slices.ContainsFunc(s.Others, func(c Cluster) bool { return c.ID == id && !c.HasGrown })
 	}
-	return own.IsNew || !own.replaces(id)
+
+	// Each may have yielded to the other, if this one got a leader as it stopped. The one that has never served loses.
+	hasWithdrawn := func(c Cluster) bool { return c.ID == id && c.IsNew && c.YieldsTo == own.ID }
+	return own.IsNew || !own.replaces(id) && !slices.ContainsFunc(s.Others, hasWithdrawn)
 }
 
 // Record stores in s the result of a look and of Decide. The member must not be a rehearsal.

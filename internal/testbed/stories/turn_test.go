@@ -67,3 +67,21 @@ func TestKeepLastsAsAnOldMemberStarts(t *testing.T) {
 		s.awaitServing(s.site[0])
 	})
 }
+
+// TestEarlierRestoreYieldsToAClaim starts an earlier restore while the later one waits for the old member to yield.
+func TestEarlierRestoreYieldsToAClaim(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		later, earlier := s.site[0], s.site[1]
+		s.switchOff(later)
+		s.restore(earlier)
+		s.switchOff(earlier)
+		time.Sleep(5 * time.Second)
+
+		s.restore(later)
+		later.host.SetSyncTime(300 * time.Millisecond)
+		time.Sleep(20 * time.Second)
+		s.start(earlier)
+		time.Sleep(time.Minute)
+		s.awaitServing(later)
+	})
+}
