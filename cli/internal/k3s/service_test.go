@@ -121,6 +121,7 @@ func TestWrapperOfAnotherName(t *testing.T) {
 		"rclone --config c sync /srv nas: # k3s server files":       false,
 		"tar cf b -C /srv/k3s server/db; rclone --config c copy b":  false,
 		"K3S_URL=u\nSERVER=a\nexec k3s agent --data-dir /ssd":       false,
+		"export K3S_DATA_DIR=/ssd; exec k3s server$ARGS >log":       true,
 		`echo "copying the k3s server"; rclone --config c sync`:     false,
 		"exec k3s agent --data-dir /ssd":                            false,
 		"# copies the k3s server\nrclone --config c sync /srv nas:": false,
