@@ -94,7 +94,8 @@ func (s *Sight) stillYields() bool {
 
 	// Each may have yielded to the other, if this one got a leader as it stopped. The one that has never served loses.
 	hasWithdrawn := func(c Cluster) bool { return c.ID == id && c.IsNew && c.YieldsTo == own.ID }
-	return own.IsNew || !own.replaces(id) && !slices.ContainsFunc(s.Others, hasWithdrawn)
+	isObsolete := own.replaces(id) || slices.ContainsFunc(s.Others, hasWithdrawn)
+	return own.IsNew || !isObsolete
 }
 
 // Record stores in s the result of a look and of Decide. The member must not be a rehearsal.
