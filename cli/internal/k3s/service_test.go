@@ -132,7 +132,7 @@ func TestWrapperOfAnotherName(t *testing.T) {
 			t.Errorf("%q: got %v, want a refusal: %t", script, err, isRefused)
 		}
 		if err != nil && !strings.Contains(err.Error(), "a name that does not begin with k3s-") {
-			t.Errorf("%q: got %v, want a remedy for a service that is no server", script, err)
+			t.Errorf("%q: got %v, want a remedy for a service that does not run a server", script, err)
 		}
 	}
 }
