@@ -132,8 +132,9 @@ func shareTokenOnTwoWorkers(u chartUser) {
 		other.put(0, row.namespace)
 	}
 
+	// Helm's watcher may stop before it has heard of every object, and then fails for one that is still terminating.
 	for _, row := range others {
-		u.sh("helm uninstall store --cascade foreground --wait -n " + row.namespace)
+		u.sh("helm uninstall store --cascade foreground --wait=legacy -n " + row.namespace)
 	}
 	u.awaitValue("production")
 }
