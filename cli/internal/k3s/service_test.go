@@ -119,6 +119,8 @@ func TestWrapperOfAnotherName(t *testing.T) {
 		`export K3S_DATA_DIR=/ssd; exec "$BIN" server "$@"`:         true,
 		`echo "k3s server backup started"; rclone --config c sync`:  false,
 		"rclone --config c sync /srv nas: # k3s server files":       false,
+		"rclone --config c sync /srv/k3s server:backup":             false,
+		"scp k3s.tar server@nas:; rclone --config c sync":           false,
 		"tar cf b -C /srv/k3s server/db; rclone --config c copy b":  false,
 		"K3S_URL=u\nSERVER=a\nexec k3s agent --data-dir /ssd":       false,
 		"export K3S_DATA_DIR=/ssd; exec k3s server$ARGS >log":       true,
