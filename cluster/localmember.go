@@ -60,7 +60,8 @@ type localMember struct {
 	note          atomic.Pointer[site.Note] // as last read or written
 	strangerCalls atomic.Uint64             // counts the calls of processes outside the cluster
 
-	claim atomic.Pointer[site.State] // if set, others see it in place of the stored state; see SiteCheck.claimTurn
+	claim      atomic.Pointer[site.State] // if set, others see it in place of the stored state; see SiteCheck.claimTurn
+	hasClaimed atomic.Bool                // claim has been set once
 
 	damagedLog atomic.Pointer[report.LogEnd] // see SetDamagedLog
 

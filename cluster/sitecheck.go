@@ -104,6 +104,7 @@ func (s *SiteCheck) claimTurn(sight *site.Sight) {
 	state := sight.Own.State
 	state.Record(sight, site.Proceed, nil, "")
 	s.self.claim.Store(&state)
+	s.self.hasClaimed.Store(true)
 }
 
 // timeToElect returns how long another cluster may need to open its logs, and for two elections. Its disks are taken

@@ -153,7 +153,7 @@ func (s *SiteCheck) isNeighbour(other site.Cluster) bool {
 func clusterOf(d *Description) site.Cluster {
 	return site.Cluster{
 		ID: site.ID(d.Cluster), State: d.Site.State, HasLeader: d.Leader != 0, IsRehearsal: d.Site.IsRehearsal,
-		Recovered: site.ID(d.Recovered), Revision: d.Site.Revision,
+		Recovered: site.ID(d.Recovered), Revision: d.Site.Revision, HasClaimed: d.Site.HasClaimed,
 		IsStandalone: d.isSole() && d.ClusterName == "",
 		HadOthers:    d.Recovered != 0 || len(d.Site.Peers.Names()) > 1,
 	}

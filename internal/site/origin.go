@@ -105,6 +105,8 @@ type Member struct {
 
 	// Claims means that its cluster is new, but shows State as it will be once it serves.
 	Claims bool `json:"claims,omitempty"`
+	// HasClaimed means that this process has done so, now or earlier.
+	HasClaimed bool `json:"has_claimed,omitempty"`
 }
 
 // Settings has what the rules need to know of a member's settings and files.

@@ -17,6 +17,8 @@ type Cluster struct {
 	Recovered   ID    `json:"recovered,omitempty"` // limpet recover has made it of this cluster
 	Revision    int64 `json:"revision,omitempty"`  // 0: unknown
 
+	// HasClaimed means that its first member that has answered has claimed its turn since that member started.
+	HasClaimed bool `json:"-"`
 	// IsStandalone means that it has one member, and no cluster name.
 	IsStandalone bool `json:"-"`
 	// HadOthers means that it was recovered, or restored from a cluster of several. An empty member then joins it.
@@ -93,9 +95,15 @@ func (s *Sight) stillYields() bool {
 	}
 
 	// Each may have yielded to the other, if this one got a leader as it stopped. The one that has never served loses.
-	hasWithdrawn := func(c Cluster) bool { return c.ID == id && c.IsNew && c.YieldsTo == own.ID }
+	hasWithdrawn := func(c Cluster) bool { return c.ID == id && c.hasWithdrawnFor(own.ID) }
 	isObsolete := own.replaces(id) || slices.ContainsFunc(s.Others, hasWithdrawn)
 	return own.IsNew || !isObsolete
+}
+
+// hasWithdrawnFor reports whether c has given up its claim in favour of the cluster id. IsNew alone does not prove that
+// c has never served: a member that was refused at once does not know what the others have done since.
+func (c *Cluster) hasWithdrawnFor(id ID) bool {
+	return c.HasClaimed && c.IsNew && c.YieldsTo == id && !c.overrules(id)
 }
 
 // Record stores in s the result of a look and of Decide. The member must not be a rehearsal.

@@ -3,10 +3,15 @@ package stories
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"limpet/internal/finding"
+	"limpet/internal/testbed/membertest"
+	"limpet/server"
+	"limpet/server/datadir"
 )
 
 // TestQuorumReturnsAsARestoreBegins gives the old cluster its quorum just as the restored member ends its pause, or
@@ -83,5 +88,57 @@ func TestEarlierRestoreYieldsToAClaim(t *testing.T) {
 		s.start(earlier)
 		time.Sleep(time.Minute)
 		s.awaitServing(later)
+	})
+}
+
+// TestRefusedMemberDoesNotEndAYield moves a node to three new ones. The first of them starts too early, and is refused.
+// It does not know that the other two have served since, so the old node must not take its yield for theirs.
+func TestRefusedMemberDoesNotEndAYield(t *testing.T) {
+	tellCase(t, sole, func(s *ownerStory) {
+		old := s.site[0]
+		successors := []*board{s.addOwnMember(), s.addOwnMember(), s.addOwnMember()}
+		early, others := successors[0], successors[1:]
+
+		s.restoreAsOneOf(early, successors)
+		s.wantFinding(early, finding.Superseded)
+		s.switchOff(early)
+		s.switchOff(old)
+
+		for _, b := range others {
+			s.restoreAsOneOf(b, successors)
+		}
+		time.Sleep(15 * time.Second)
+		s.start(old)
+		s.wantFinding(old, finding.Superseded)
+
+		for _, b := range append(others, old) {
+			s.switchOff(b)
+		}
+		s.start(early)
+		s.start(old)
+		time.Sleep(20 * time.Second)
+		if got := s.serving(); len(got) > 0 {
+			s.violation("%s takes writes, although its successor has served", got[0].name)
+		}
+	})
+}
+
+// restoreAsOneOf restores the first board's data at b, with an --initial-cluster of all.
+func (s *ownerStory) restoreAsOneOf(b *board, all []*board) {
+	var members []string
+	for _, member := range all {
+		members = append(members, member.name+"="+member.member.AdvertisePeerURLs[0])
+	}
+	b.member.InitialCluster = strings.Join(members, ",")
+	b.allowFailure()
+
+	images := s.cards[s.site[0]]
+	restoring := server.Restoring{
+		Database: filepath.Join(images[len(images)-1], "data", datadir.DatabaseFile),
+		Bump:     server.RestoreBump, MarkCompacted: true,
+	}
+	s.change(b, "restore", func(string) {
+		membertest.Must(s.t, membertest.ErrorOf(server.Restore(s.t.Context(), *b.member, restoring, b.log)))
+		s.clusters[s.clusterOf(b)] = true
 	})
 }
