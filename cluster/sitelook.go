@@ -185,6 +185,7 @@ func (s *SiteCheck) addMember(all []site.Cluster, d, own *Description) []site.Cl
 		}
 	}
 	c.IsStandalone = c.IsStandalone && member.IsStandalone
+	c.HasClaimed = c.HasClaimed || member.HasClaimed
 	c.Members, c.HasLeader = c.Members.With(d.Name, d.route.Address), c.HasLeader || member.HasLeader
 	c.Recovered, c.Revision = max(c.Recovered, member.Recovered), max(c.Revision, member.Revision)
 	return all

@@ -17,7 +17,7 @@ type Cluster struct {
 	Recovered   ID    `json:"recovered,omitempty"` // limpet recover has made it of this cluster
 	Revision    int64 `json:"revision,omitempty"`  // 0: unknown
 
-	// HasClaimed means that its first member that has answered has claimed its turn since that member started.
+	// HasClaimed means that a member that has answered has claimed the turn since its start.
 	HasClaimed bool `json:"-"`
 	// IsStandalone means that it has one member, and no cluster name.
 	IsStandalone bool `json:"-"`
