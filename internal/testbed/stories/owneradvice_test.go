@@ -54,11 +54,18 @@ func (s *story) findingOf(b *board, kind finding.Kind) *finding.Finding {
 func (s *ownerStory) wantSplitReported(histories [][]*board) {
 	reports := func(b *board) bool { return s.findingOf(b, finding.SplitBrain) != nil }
 	for _, boards := range histories {
-		if !slices.ContainsFunc(boards, reports) {
+		if !slices.ContainsFunc(boards, reports) && !s.seesOnlyNeighbours(boards[0], histories) {
 			s.violation("%s has been in a split brain for a minute, and does not say so", boards[0].name)
 			s.t.FailNow()
 		}
 	}
+}
+
+// seesOnlyNeighbours reports whether b has begun an empty cluster with the settings of a standalone member, and each
+// history has only one board. The reference states that only the others report the split brain then.
+func (s *ownerStory) seesOnlyNeighbours(b *board, histories [][]*board) bool {
+	isStandalone := b == s.site[0] && len(s.site) > 1 && s.siteShape.expect == 0
+	return isStandalone && s.hasBegunEmpty(b) && areAllSole(histories)
 }
 
 // commandToLeave returns the command with which a finding lets its member join the other cluster.

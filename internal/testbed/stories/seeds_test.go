@@ -19,7 +19,9 @@ var failedSeeds = []struct {
 	seeds []uint64
 }{
 	{"Stories", tell, []uint64{262, 414}},
-	{"OwnerErrs", tellOfErringOwner, []uint64{118, 156, 291, 339, 359, 1799147613066}},
+	{"OwnerErrs", tellOfErringOwner, []uint64{
+		118, 156, 291, 339, 359, 1799147613066, 1799164409049, 1799164409056, 1799164409068,
+	}},
 }
 
 // tellSeeds runs so many stories, from -first-seed on.
