@@ -47,7 +47,8 @@ func (l *localMember) founders() int {
 func (l *localMember) siteMember(d *Description) site.Member {
 	id := l.Identity()
 	m := site.Member{State: id.Site, IsRehearsal: l.isRehearsal(), Joins: site.ID(id.FormerCluster)}
-	m.IsSole, m.HasClaimed = l.isSole(), l.hasClaimed.Load()
+	m.IsSole = l.isSole()
+	m.HasClaimed = l.hasClaimed.Load()
 	isEmpty := !d.Settled() && !id.Rejoin
 	m.WouldFound = isEmpty && l.founders() == 1 && !l.wasOneOfMore()
 	if l.cfg.Site.Revision != nil {
