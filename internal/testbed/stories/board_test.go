@@ -46,6 +46,7 @@ type board struct {
 	// mayFailUntil is the time, in Unix seconds, until which the board has a reason to end by itself: an error of its
 	// disk, or a change of its membership.
 	mayFailUntil atomic.Int64
+	mayRebuild   atomic.Bool // its database was damaged while it ran, so it may restart with a copy at any later time
 	leaves       bool        // the story removes it from the cluster
 	removed      atomic.Bool // its process has ended because of that
 
@@ -83,7 +84,8 @@ func (s *story) start(b *board) {
 			}
 			wasAsked := ctx.Err() != nil && errors.Is(err, context.Canceled)
 			isExcused := host.IsKilled() || time.Now().Unix() <= b.mayFailUntil.Load()
-			if err != nil && !wasAsked && !isExcused {
+			hasRebuilt := b.mayRebuild.Load() && errors.Is(err, server.ErrRebuilt)
+			if err != nil && !wasAsked && !isExcused && !hasRebuilt {
 				s.violation("%s has ended: %v", b.name, err)
 			}
 			if errors.Is(err, cluster.ErrRemoved) || errors.Is(err, witness.ErrRemoved) {

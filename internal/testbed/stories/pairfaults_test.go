@@ -240,6 +240,7 @@ func (s *pairStory) storeOldValues(b *board) {
 // zeroPages damages the database of a running member, and has a client read all of it.
 func (s *pairStory) zeroPages(b *board) {
 	b.allowFailure() // its repair may end with a new start
+	b.mayRebuild.Store(true)
 	s.damaged = append(s.damaged, b)
 	s.records.forgetMember(b.id)
 
