@@ -89,9 +89,7 @@ func (r *rejoining) askAndSwitch() error {
 		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	r.runs, r.waitsForOthers = runs, !r.target.HasLeader && sight.Own.Members != ""
-	text := fmt.Sprintf("This member will move its data aside and join cluster %s on %s.\n%s",
-		r.target.ID, r.target.Names(), sight.Own.Compare(&r.target))
-	_, _ = fmt.Fprintln(c.App.ErrWriter, strings.TrimSpace(text))
+	_, _ = fmt.Fprintln(c.App.ErrWriter, rejoinPlan(&sight.Own, &r.target, runs))
 	if err := program.Confirm(c, ""); err != nil {
 		return err
 	}
@@ -99,6 +97,15 @@ func (r *rejoining) askAndSwitch() error {
 		return r.switchMember(old)
 	}
 	return r.WithoutK3s(c.Context, c.App.ErrWriter, func() error { return r.switchMember(old) })
+}
+
+// rejoinPlan says what the command will do, and what each side has written.
+func rejoinPlan(own, target *site.Cluster, runs bool) string {
+	plan := fmt.Sprintf("This member will move its data aside and join cluster %s on %s.", target.ID, target.Names())
+	if !runs && own.ID == target.ID { // both then describe the other members
+		return plan + "\nIf those members run on older copies of their disks, only this one has the newest writes."
+	}
+	return strings.TrimSpace(plan + "\n" + own.Compare(target))
 }
 
 // chooseTarget returns the cluster with the ID wanted, or else the only one that has a leader. A member that does not
@@ -124,13 +131,20 @@ func chooseTarget(sight *site.Sight, wanted string, runs bool) (site.Cluster, er
 			found += ", without a leader"
 		}
 	}
+	var ownHint string
+	if runs && sight.Own.HasLeader && sight.Own.Members != "" {
+		ownHint = ". If this member reports no-leader although the others work, stop it, and repeat the command"
+	}
 	switch {
 	case len(matches) == 1:
 		return matches[0], nil
 	case len(matches) > 1:
 		return site.Cluster{}, errors.New("choose a cluster with --cluster" + found)
 	case wanted != "" && id == sight.Own.ID && runs:
-		return site.Cluster{}, fmt.Errorf("this member is in cluster %s already: run this on the other machines", id)
+		return site.Cluster{}, fmt.Errorf("this member is in cluster %s already: run this on the other machines%s",
+			id, ownHint)
+	case wanted == "":
+		found += ownHint
 	}
 	return site.Cluster{}, errors.New("found no cluster to join: it must have a leader, " +
 		"and the same token and --cluster-name as this member" + found)

@@ -1,10 +1,46 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"limpet/internal/site"
 )
+
+// TestRunningMemberIsToldHowToRejoinItsOwnCluster has a leader whose old card does not know this member.
+func TestRunningMemberIsToldHowToRejoinItsOwnCluster(t *testing.T) {
+	const advice = "stop it, and repeat the command"
+	others := site.Peers("").With("m1", "10.0.0.1:2380")
+	for name, c := range map[string]struct {
+		own       site.Cluster
+		isAdvised bool
+	}{
+		"another member leads": {site.Cluster{ID: 1, HasLeader: true, Members: others}, true},
+		"no member leads":      {site.Cluster{ID: 1, Members: others}, false},
+		"a sole member":        {site.Cluster{ID: 1, HasLeader: true}, false},
+	} {
+		for _, wanted := range []string{"", "1"} {
+			_, err := chooseTarget(&site.Sight{Own: c.own}, wanted, true)
+			if err == nil || strings.Contains(err.Error(), advice) != c.isAdvised {
+				t.Errorf("%s, --cluster %q: got %v, want an error; with the advice: %t", name, wanted, err, c.isAdvised)
+			}
+		}
+	}
+}
+
+// TestRejoinPlanNamesOnlyKnownRevisions has a stopped member, whose own revision no look can tell.
+func TestRejoinPlanNamesOnlyKnownRevisions(t *testing.T) {
+	others := site.Cluster{ID: 1, Revision: 2, Members: site.Peers("").With("m1", "10.0.0.1:2380")}
+	got := rejoinPlan(&others, &others, false)
+	if strings.Contains(got, "revision") || !strings.Contains(got, "only this one has the newest writes") {
+		t.Errorf("stopped: got %q, want a warning, and no revision", got)
+	}
+
+	got = rejoinPlan(&site.Cluster{ID: 1, Revision: 3}, &others, true)
+	if want := "This member is at revision 3, and the other at 2."; !strings.HasSuffix(got, want) {
+		t.Errorf("running: got %q, want it to end in %q", got, want)
+	}
+}
 
 func TestChooseTarget(t *testing.T) {
 	own, serves := site.Cluster{ID: 1, HasLeader: true}, site.Cluster{ID: 0xa, HasLeader: true}

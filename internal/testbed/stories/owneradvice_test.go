@@ -82,6 +82,10 @@ func commandToLeave(f *finding.Finding) string {
 func (s *ownerStory) rejoin(b *board, command string) bool {
 	sight, runs, err := server.LookAtSite(s.t.Context(), s.settingsOf(b), "")
 	membertest.Must(s.t, err)
+	if runs && len(sight.Others) == 0 && sight.Own.HasLeader && s.findingOf(b, finding.NoLeader) != nil {
+		s.switchOff(b) // as the command's error advises
+		return s.rejoin(b, command)
+	}
 	if !runs {
 		sight.Others = append(sight.Others, sight.Own)
 	}

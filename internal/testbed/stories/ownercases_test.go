@@ -153,6 +153,17 @@ func TestTwoOldCardsLeaveOneHistory(t *testing.T) {
 	}
 }
 
+// TestOldCardsDoNotKnowTheThird has a third board that has joined anew since the cards were copied.
+func TestOldCardsDoNotKnowTheThird(t *testing.T) {
+	tellCase(t, founded, func(s *ownerStory) {
+		s.empty(s.site[2])
+		s.awaitServing(s.site...)
+
+		s.putBackAllBut(s.site[2])
+		s.followAdvice()
+	})
+}
+
 // TestEmptiedMembersElectTheThird has a power cut just after two members have met another history at their leader.
 func TestEmptiedMembersElectTheThird(t *testing.T) {
 	tellCase(t, founded, func(s *ownerStory) {
