@@ -60,7 +60,9 @@ func (r *role) hasResigned() bool {
 func (r *role) knownLeader() knownLeader {
 	// The term is read first: a leader of a newer term refuses an entry with the older one.
 	known := knownLeader{Term: r.raft.CurrentTerm()}
-	if at, id := r.raft.LeaderWithID(); !isWitnessAddress(at) {
+	// After a hand-over, a late heartbeat can leave the leader of the term before at a candidate.
+	isCandidate := r.raft.State() == raft.Candidate
+	if at, id := r.raft.LeaderWithID(); !isCandidate && !isWitnessAddress(at) {
 		known.Leader = memberID(id)
 	}
 	if told := r.told.Load(); told.Term > known.Term || told.Term == known.Term && known.Leader == 0 {
