@@ -147,8 +147,8 @@ func (d *diskWriter) useConn(w writeConn) {
 	d.hasChecksums.Store(w.conn.hasChecksums)
 }
 
-// Interrupt ends all waits for the disk: those of Publish, WaitDurable and WaitCompacted. Call it
-// when the member is about to stop: changes that are not in the file are in the raft log. The store
+// Interrupt ends all waits for the disk: those of Publish, WaitDurable and WaitCompacted, and that of a flush for the
+// raft log. Call it when the member is about to stop: changes that are not in the file are in the raft log. The store
 // still accepts changes until Close.
 func (s *Store) Interrupt() {
 	s.repairs.stop()

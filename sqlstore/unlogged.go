@@ -3,8 +3,6 @@ package sqlstore
 import (
 	"errors"
 	"math"
-
-	"limpet/internal/wait"
 )
 
 // AllLogged is the argument of SetLogged if the raft log has each entry before it is published, as is usual.
@@ -17,8 +15,8 @@ var errUnlogged = errors.New("sqlstore: the raft log of this member is behind it
 // is published that the log lacks, and whenever the log has grown.
 //
 // A flush takes the published state, and then waits until the log has reached it: a database that is ahead of its log
-// would count as proof that the log has lost entries. Close does not wait, and then flushes nothing. Publish does not
-// wait for room while it is ahead of the log, so its caller must ask HasRoom.
+// would count as proof that the log has lost entries. Interrupt and Close end that wait, and nothing is flushed.
+// Publish does not wait for room while it is ahead of the log, so its caller must ask HasRoom.
 func (s *Store) SetLogged(index uint64) {
 	s.logged.Store(index)
 	s.diskWriter.signalProgress()
@@ -31,7 +29,7 @@ func (s *Store) HasRoom() bool {
 	return s.mem.pendingLocked() < s.cfg.MaxPending
 }
 
-// awaitLogged returns nil when the raft log has index. It gives up when the store is about to close, or to adopt an
+// awaitLogged returns nil when the raft log has index. It gives up when the member is about to stop, or to adopt an
 // image: the log gets no entries until that is done.
 func (d *diskWriter) awaitLogged(index uint64) error {
 	for {
@@ -42,7 +40,12 @@ func (d *diskWriter) awaitLogged(index uint64) error {
 		if d.s.adopting.Load() {
 			return errUnlogged
 		}
-		if !wait.For(d.quit, progress) {
+
+		select {
+		case <-progress:
+		case <-d.interrupted:
+			return errUnlogged
+		case <-d.quit:
 			return errUnlogged
 		}
 	}

@@ -1,9 +1,12 @@
 package sqlstore
 
 import (
+	"errors"
+	"io"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"limpet/internal/testbed/sim"
@@ -38,6 +41,32 @@ func TestFileIsNeverAheadOfTheLog(t *testing.T) {
 		}
 		if s = restart(t, s, true); s.Applied() > logged {
 			t.Errorf("after Close: got index %d, want at most %d", s.Applied(), logged)
+		}
+	})
+}
+
+// TestInterruptEndsAWaitForTheLog has a member that stops while it saves a snapshot. Its log gets no more entries, and
+// it closes the store only when the snapshot has ended.
+func TestInterruptEndsAWaitForTheLog(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		s := newStore(t, Config{Path: filepath.Join(sim.TempDir(t), "limpet.db")})
+		put(s, "k", "logged")
+		flush(t, s)
+		logged := s.Applied()
+		s.SetLogged(logged)
+		put(s, "k", "ahead")
+
+		saved := make(chan error, 1)
+		go func() { saved <- s.Image(t.Context(), func(int64) error { return nil }, io.Discard) }()
+		synctest.Wait()
+		s.Interrupt()
+		synctest.Wait()
+
+		if len(saved) == 0 {
+			t.Fatal("the snapshot still waits")
+		}
+		if err := <-saved; !errors.Is(err, errUnlogged) || s.Durable() != logged || s.Err() != nil {
+			t.Errorf("got %v, durable index %d, %v; want %v and %d", err, s.Durable(), s.Err(), errUnlogged, logged)
 		}
 	})
 }
