@@ -60,9 +60,10 @@ func (r *role) hasResigned() bool {
 func (r *role) knownLeader() knownLeader {
 	// The term is read first: a leader of a newer term refuses an entry with the older one.
 	known := knownLeader{Term: r.raft.CurrentTerm()}
-	// After a hand-over, a late heartbeat can leave the leader of the term before at a candidate.
-	isCandidate := r.raft.State() == raft.Candidate
-	if at, id := r.raft.LeaderWithID(); !isCandidate && !isWitnessAddress(at) {
+	// After a hand-over, a late heartbeat can leave the leader of the term before at a candidate. Once another member
+	// has won, and has said that it guards its log, raft names that one, but stays a candidate until its timer ends.
+	isUndecided := r.raft.State() == raft.Candidate && !r.calls.IsGuarded(known.Term)
+	if at, id := r.raft.LeaderWithID(); !isUndecided && !isWitnessAddress(at) {
 		known.Leader = memberID(id)
 	}
 	if told := r.told.Load(); told.Term > known.Term || told.Term == known.Term && known.Leader == 0 {
