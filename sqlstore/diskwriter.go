@@ -68,6 +68,8 @@ type diskWriter struct {
 
 	retryAt    time.Time // after a failure, nothing is written before this time
 	compaction compaction
+	// callerDone is closed when the caller of the running task gives up; nil between tasks.
+	callerDone <-chan struct{}
 	// reopenErr is set if an adoption has replaced the file while the state in memory is still
 	// that of the old one.
 	// Invariant: nothing is written then.
@@ -546,8 +548,14 @@ func (s *Store) WaitDurable(ctx context.Context, index uint64) error {
 // do runs fn on the disk writer's goroutine, between two steps, and returns its error.
 func (d *diskWriter) do(ctx context.Context, fn func() error) error {
 	result := make(chan error, 1)
+	task := func() {
+		d.callerDone = ctx.Done()
+		result <- fn()
+		d.callerDone = nil
+	}
+
 	select {
-	case d.tasks <- func() { result <- fn() }:
+	case d.tasks <- task:
 		return <-result
 	case <-ctx.Done():
 		return ctx.Err()

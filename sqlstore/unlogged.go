@@ -30,7 +30,7 @@ func (s *Store) HasRoom() bool {
 }
 
 // awaitLogged returns nil when the raft log has index. It gives up when the member is about to stop, or to adopt an
-// image: the log gets no entries until that is done.
+// image: the log gets no entries until that is done. A task also gives up with its caller, since a stop waits for that.
 func (d *diskWriter) awaitLogged(index uint64) error {
 	for {
 		progress := d.nextProgress()
@@ -43,6 +43,8 @@ func (d *diskWriter) awaitLogged(index uint64) error {
 
 		select {
 		case <-progress:
+		case <-d.callerDone:
+			return errUnlogged
 		case <-d.interrupted:
 			return errUnlogged
 		case <-d.quit:

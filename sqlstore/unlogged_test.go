@@ -1,6 +1,7 @@
 package sqlstore
 
 import (
+	"context"
 	"errors"
 	"io"
 	"path/filepath"
@@ -45,28 +46,45 @@ func TestFileIsNeverAheadOfTheLog(t *testing.T) {
 	})
 }
 
-// TestInterruptEndsAWaitForTheLog has a member that stops while it saves a snapshot. Its log gets no more entries, and
-// it closes the store only when the snapshot has ended.
-func TestInterruptEndsAWaitForTheLog(t *testing.T) {
-	testtime.Simulate(t, func(t *testing.T) {
-		s := newStore(t, Config{Path: filepath.Join(sim.TempDir(t), "limpet.db")})
-		put(s, "k", "logged")
-		flush(t, s)
-		logged := s.Applied()
-		s.SetLogged(logged)
-		put(s, "k", "ahead")
+// TestWaitForTheLogEnds has a member that stops while it saves a snapshot. Its log gets no more entries. It waits for
+// its clients' requests before Interrupt, and for its own work before Close.
+func TestWaitForTheLogEnds(t *testing.T) {
+	for name, end := range map[string]func(*Store, context.CancelFunc){
+		"Interrupt":    func(s *Store, _ context.CancelFunc) { s.Interrupt() },
+		"with context": func(_ *Store, cancel context.CancelFunc) { cancel() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			testtime.Simulate(t, func(t *testing.T) { endWaitForTheLog(t, end) })
+		})
+	}
+}
 
-		saved := make(chan error, 1)
-		go func() { saved <- s.Image(t.Context(), func(int64) error { return nil }, io.Discard) }()
-		synctest.Wait()
-		s.Interrupt()
-		synctest.Wait()
+func endWaitForTheLog(t *testing.T, end func(*Store, context.CancelFunc)) {
+	s := newStore(t, Config{FlushAge: time.Minute})
+	put(s, "k", "logged")
+	flush(t, s)
+	logged := s.Applied()
+	s.SetLogged(logged)
+	put(s, "k", "ahead")
 
-		if len(saved) == 0 {
-			t.Fatal("the snapshot still waits")
-		}
-		if err := <-saved; !errors.Is(err, errUnlogged) || s.Durable() != logged || s.Err() != nil {
-			t.Errorf("got %v, durable index %d, %v; want %v and %d", err, s.Durable(), s.Err(), errUnlogged, logged)
-		}
-	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	saved := make(chan error, 1)
+	go func() { saved <- s.Image(ctx, func(int64) error { return nil }, io.Discard) }()
+	synctest.Wait()
+	end(s, cancel)
+	synctest.Wait()
+
+	if len(saved) == 0 {
+		t.Fatal("the snapshot still waits")
+	}
+	if err := <-saved; !errors.Is(err, errUnlogged) || s.Durable() != logged || s.Err() != nil {
+		t.Errorf("got %v, durable index %d, %v; want %v and %d", err, s.Durable(), s.Err(), errUnlogged, logged)
+	}
+
+	s.SetLogged(AllLogged)
+	time.Sleep(time.Hour)
+	if s.Durable() != s.Applied() {
+		t.Errorf("once the log has all: got durable index %d, want %d", s.Durable(), s.Applied())
+	}
 }
