@@ -39,11 +39,13 @@ func (t *Transport) pass(rpc raft.RPC) {
 		t.beginImage(rpc, req)
 		return
 	}
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		t.noteGuardMark(req) // also if it is refused: the leader's next call may be an image, which has no mark
+	}
 	if t.screen(&rpc, false) {
 		return
 	}
 	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && !IsHeartbeat(req) {
-		t.noteGuardMark(req)
 		t.appendsReceived.Add(1)
 		rpc.Command = withoutSnapshot(t.cfg.SnapshotIndex(), req)
 	}

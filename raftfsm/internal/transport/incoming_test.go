@@ -124,3 +124,26 @@ func TestCallsDoNotPileUpWhileRaftHangs(t *testing.T) {
 		}
 	})
 }
+
+// TestGuardMarkOfARefusedAppendCounts has a member whose disk fails during the first appends of a leader. The image
+// that follows names that leader, and has no mark.
+func TestGuardMarkOfARefusedAppendCounts(t *testing.T) {
+	under := newIncomingTransport()
+	k := newTestTransport(under)
+	defer k.Stop()
+	guarded := make(chan uint64, 1)
+	k.cfg.OnGuarded = func(term uint64) { guarded <- term }
+	k.cfg.Screen = func(rpc *raft.RPC, _ bool) bool {
+		rpc.Respond(nil, errDiskStalled)
+		return true
+	}
+
+	req := &raft.AppendEntriesRequest{Term: 4, Entries: []*raft.Log{{Index: 1, Term: 4}}}
+	addGuardMark(req)
+	if err := (<-under.call(req)).Error; !errors.Is(err, errDiskStalled) {
+		t.Fatalf("got %v, want the refusal", err)
+	}
+	if len(guarded) == 0 || <-guarded != req.Term {
+		t.Errorf("term %d is not known to be guarded", req.Term)
+	}
+}
