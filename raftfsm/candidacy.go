@@ -28,8 +28,7 @@ func (e *elector) observe(o *raft.Observation) bool {
 	if state, ok := o.Data.(raft.RaftState); ok && state == raft.Candidate {
 		e.setTimeout(voteSyncs) // raft reads it before a pre-vote, and keeps it for the election that follows
 	}
-	_, isLeader := o.Data.(raft.LeaderObservation)
-	return isLeader
+	return e.node.role.observeLeader(o)
 }
 
 // beforeTerm runs on raft's main goroutine before a new term is written. It returns the candidate for which raft is

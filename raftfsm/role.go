@@ -22,6 +22,7 @@ type role struct {
 	leading      atomic.Bool   // this member leads, and has applied an entry of its term
 	leaderTerm   atomic.Uint64 // the newest term in which that was so
 	resignedTerm atomic.Uint64 // the newest term that this member has given up
+	namedIn      atomic.Uint64 // raft's term when it last changed the leader that it names; 0 if that was not observed
 
 	told         atomic.Pointer[knownLeader] // what other members have last said; never nil
 	newestLeader atomic.Pointer[seenLeader]  // the last leader that this member has seen; nil if none
@@ -60,10 +61,7 @@ func (r *role) hasResigned() bool {
 func (r *role) knownLeader() knownLeader {
 	// The term is read first: a leader of a newer term refuses an entry with the older one.
 	known := knownLeader{Term: r.raft.CurrentTerm()}
-	// After a hand-over, a late heartbeat can leave the leader of the term before at a candidate. Once another member
-	// has won, and has said that it guards its log, raft names that one, but stays a candidate until its timer ends.
-	isUndecided := r.raft.State() == raft.Candidate && !r.calls.IsGuarded(known.Term)
-	if at, id := r.raft.LeaderWithID(); !isUndecided && !isWitnessAddress(at) {
+	if at, id := r.raft.LeaderWithID(); !r.namesFormerLeader(known.Term) && !isWitnessAddress(at) {
 		known.Leader = memberID(id)
 	}
 	if told := r.told.Load(); told.Term > known.Term || told.Term == known.Term && known.Leader == 0 {
@@ -73,6 +71,25 @@ func (r *role) knownLeader() knownLeader {
 		known.Leader = 0
 	}
 	return known
+}
+
+// observeLeader reports whether raft has changed the leader that it names, and notes the term in which it has.
+func (r *role) observeLeader(o *raft.Observation) bool {
+	_, isLeader := o.Data.(raft.LeaderObservation)
+	if isLeader {
+		r.namedIn.Store(o.Raft.CurrentTerm())
+	}
+	return isLeader
+}
+
+// namesFormerLeader reports whether raft names the leader of a term before term. It forgets the leader before it writes
+// a new term, but a heartbeat during that write brings it back. A write that went there could not be sent again.
+//
+// If that member wins the new term, too, raft reports no change. Only the guard mark shows it, so a leader that sends
+// none is taken at raft's word.
+func (r *role) namesFormerLeader(term uint64) bool {
+	namedIn := r.namedIn.Load()
+	return namedIn != 0 && r.calls.IsGuarded(namedIn) && !r.calls.IsGuarded(term)
 }
 
 // route returns where entries are to be sent.

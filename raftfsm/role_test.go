@@ -31,57 +31,110 @@ func (h *termHook) SetUint64(key []byte, value uint64) error {
 	return h.InmemStore.SetUint64(key, value)
 }
 
-// TestLeaderOfACandidate has a heartbeat that arrives after the order to take over, and before the new term. raft
-// then names the old leader in the new term, and a write that went to it could not be sent again. Later another member
-// wins that term. raft names it, but stays a candidate until its timer ends.
-func TestLeaderOfACandidate(t *testing.T) {
-	const self, oldLeader, winner = 1, 2, 3
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	cfg := raft.DefaultConfig()
-	cfg.LocalID, cfg.LogOutput = serverID(self), io.Discard
-	cfg.HeartbeatTimeout, cfg.ElectionTimeout = time.Hour, time.Hour
-	address, own := raft.NewInmemTransport(raft.ServerAddress(serverID(self)))
-	_, others := raft.NewInmemTransport("others")
-	others.Connect(address, own)
+// The members of TestLateHeartbeatNamesNoLeader.
+const (
+	lateSelf = iota + 1
+	lateLeader
+	lateRival
+)
 
+// lateHeartbeat is a follower in term 1 that gets a heartbeat of that term while it writes term 2.
+type lateHeartbeat struct {
+	*role
+	t      *testing.T
+	others *raft.InmemTransport
+}
+
+func newLateHeartbeat(t *testing.T) *lateHeartbeat {
+	cfg := raft.DefaultConfig()
+	cfg.LocalID, cfg.LogOutput = serverID(lateSelf), io.Discard
+	cfg.HeartbeatTimeout, cfg.ElectionTimeout = time.Hour, time.Hour
+	l := &lateHeartbeat{role: &role{cfg: &Config{MemberID: lateSelf}, calls: new(leadercall.Set)}, t: t}
+	l.told.Store(new(knownLeader))
+	l.calls.NoteGuarded(1)
+
+	address, own := raft.NewInmemTransport(raft.ServerAddress(cfg.LocalID))
+	_, l.others = raft.NewInmemTransport("others")
+	l.others.Connect(address, own)
 	calls := &heartbeatCatcher{InmemTransport: own}
 	store := &termHook{raft.NewInmemStore(), func() {
-		beat := &raft.AppendEntriesRequest{RPCHeader: headerOf(string(serverID(oldLeader))), Term: 1}
+		beat := &raft.AppendEntriesRequest{RPCHeader: headerOf(string(serverID(lateLeader))), Term: 1}
 		calls.handle(raft.RPC{Command: beat, RespChan: make(chan raft.RPCResponse, 1)})
 	}}
+
 	var voters raft.Configuration
-	for _, id := range []raft.ServerID{serverID(self), serverID(oldLeader), serverID(winner)} {
+	for _, id := range []raft.ServerID{cfg.LocalID, serverID(lateLeader), serverID(lateRival)} {
 		voters.Servers = append(voters.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id)})
 	}
 	snapshots := raft.NewInmemSnapshotStore()
-	must(raft.BootstrapCluster(cfg, store, store, snapshots, calls, voters))
-	node, err := raft.NewRaft(cfg, &raft.MockFSM{}, store, store, snapshots, calls)
-	must(err)
-	defer func() { must(node.Shutdown().Error()) }()
-	r := &role{cfg: &Config{MemberID: self}, raft: node, calls: new(leadercall.Set)}
-	r.told.Store(new(knownLeader))
+	l.must(raft.BootstrapCluster(cfg, store, store, snapshots, calls, voters))
+	var err error
+	l.raft, err = raft.NewRaft(cfg, &raft.MockFSM{}, store, store, snapshots, calls)
+	l.must(err)
+	t.Cleanup(func() { l.must(l.raft.Shutdown().Error()) })
+	l.raft.RegisterObserver(raft.NewObserver(nil, false, l.observeLeader))
+	return l
+}
 
-	order := &raft.TimeoutNowRequest{RPCHeader: headerOf(string(serverID(oldLeader)))}
-	must(others.TimeoutNow(cfg.LocalID, address, order, new(raft.TimeoutNowResponse)))
-	for node.CurrentTerm() < 2 {
+func (l *lateHeartbeat) must(err error) {
+	l.t.Helper()
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// takeOver makes the member a candidate. raft keeps it one until its timer ends, even if another member wins.
+func (l *lateHeartbeat) takeOver() {
+	id, order := serverID(lateSelf), &raft.TimeoutNowRequest{RPCHeader: headerOf(string(serverID(lateLeader)))}
+	l.must(l.others.TimeoutNow(id, raft.ServerAddress(id), order, new(raft.TimeoutNowResponse)))
+	for l.raft.CurrentTerm() < 2 {
 		time.Sleep(time.Millisecond)
 	}
-	if _, id := node.LeaderWithID(); id != serverID(oldLeader) {
-		t.Fatalf("raft names the leader %q, so this test shows nothing", id)
-	}
-	if got := r.knownLeader(); got != (knownLeader{Term: 2}) {
-		t.Errorf("got %+v, want no leader in term 2", got)
-	}
+}
 
-	r.calls.NoteGuarded(2) // as the transport does at each call of a leader
-	first := &raft.AppendEntriesRequest{RPCHeader: headerOf(string(serverID(winner))), Term: 2}
-	must(others.AppendEntries(cfg.LocalID, address, first, new(raft.AppendEntriesResponse)))
-	if got := r.knownLeader(); got != (knownLeader{Leader: winner, Term: 2}) {
-		t.Errorf("as a %v: got %+v, want the winner of term 2", node.State(), got)
+func (l *lateHeartbeat) vote() {
+	id, request := serverID(lateSelf), &raft.RequestVoteRequest{
+		RPCHeader: headerOf(string(serverID(lateRival))), Term: 2, LastLogIndex: 1, LastLogTerm: 1,
+	}
+	l.must(l.others.RequestVote(id, raft.ServerAddress(id), request, new(raft.RequestVoteResponse)))
+}
+
+// follow sends the first call of the winner of term 2.
+func (l *lateHeartbeat) follow(winner uint64, guards bool) {
+	if guards {
+		l.calls.NoteGuarded(2) // as the transport does
+	}
+	id, first := serverID(lateSelf), &raft.AppendEntriesRequest{RPCHeader: headerOf(string(serverID(winner))), Term: 2}
+	l.must(l.others.AppendEntries(id, raft.ServerAddress(id), first, new(raft.AppendEntriesResponse)))
+}
+
+// TestLateHeartbeatNamesNoLeader checks that the old leader does not count as that of the new term, and that the
+// winner does.
+func TestLateHeartbeatNamesNoLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		enterTerm func(*lateHeartbeat)
+		winner    uint64
+		guards    bool
+	}{
+		"a candidate loses":           {(*lateHeartbeat).takeOver, lateRival, true},
+		"a candidate loses to v0.8.0": {(*lateHeartbeat).takeOver, lateRival, false},
+		"a voter gets another leader": {(*lateHeartbeat).vote, lateRival, true},
+		"a voter gets the same again": {(*lateHeartbeat).vote, lateLeader, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLateHeartbeat(t)
+			c.enterTerm(l)
+			if _, id := l.raft.LeaderWithID(); id != serverID(lateLeader) {
+				t.Fatalf("raft names the leader %q, so this test shows nothing", id)
+			}
+			if got := l.knownLeader(); got != (knownLeader{Term: 2}) {
+				t.Errorf("got %+v, want no leader in term 2", got)
+			}
+
+			l.follow(c.winner, c.guards)
+			if got, want := l.knownLeader(), (knownLeader{Leader: c.winner, Term: 2}); got != want {
+				t.Errorf("after the election: got %+v, want %+v", got, want)
+			}
+		})
 	}
 }
