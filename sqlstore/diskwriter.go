@@ -421,7 +421,8 @@ func (d *diskWriter) vacuum(bytes int64) error {
 			return err
 		}
 		// A large file takes minutes, for which writes must not wait. On a full disk, the vacuum has to end first.
-		mayFlush = mayFlush && d.flushIfDue()
+		// A flush that has only stopped waiting for the raft log leaves no error.
+		mayFlush = mayFlush && (d.flushIfDue() || d.err.Load() == nil)
 	}
 	if err := d.checkpoint(); err != nil {
 		return err

@@ -88,3 +88,36 @@ func endWaitForTheLog(t *testing.T, end func(*Store, context.CancelFunc)) {
 		t.Errorf("once the log has all: got durable index %d, want %d", s.Durable(), s.Applied())
 	}
 }
+
+// TestAbandonedDefragmentGoesOnFlushing has a log that is behind during one step of the vacuum.
+func TestAbandonedDefragmentGoesOnFlushing(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var s *Store
+	var isArmed, isFlushed bool // only the disk writer uses them while it works
+	s = newStore(t, Config{TailBytes: -1, Observe: Observer{
+		Checkpointed: func(int64, int64) {
+			switch {
+			case isArmed && ctx.Err() == nil:
+				cancel()
+				s.SetLogged(s.Applied())
+				put(s, "meanwhile", "v")
+				s.diskWriter.wakeToFlush()
+			case isArmed:
+				s.SetLogged(AllLogged)
+			}
+		},
+		Defragment: func(time.Duration) { isFlushed = ctx.Err() != nil && s.diskWriter.at.rev == s.Rev() },
+	}})
+	for range 3 * vacuumBytes / 4000 {
+		put(s, "k", strings.Repeat("x", 4000))
+	}
+	flush(t, s)
+	compact(t, s, s.Rev())
+	waitCompacted(t, s)
+
+	onDiskWriter(t, s, func() { isArmed = true })
+	if err := s.Defragment(ctx); err != nil || !isFlushed {
+		t.Errorf("Defragment: %v; flushed before its end: %v", err, isFlushed)
+	}
+}
