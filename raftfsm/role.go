@@ -85,8 +85,9 @@ func (r *role) observeLeader(o *raft.Observation) bool {
 // namesFormerLeader reports whether raft names the leader of a term before term. It forgets the leader before it writes
 // a new term, but a heartbeat during that write brings it back. A write that went there could not be sent again.
 //
-// If that member wins the new term, too, raft reports no change. Only the guard mark shows it, so a leader that sends
-// none is taken at raft's word.
+// If that member wins the new term, too, raft reports no change. Only the guard mark shows it, so raft's word counts
+// for a leader that sent none in its old term. The mark does not name its sender: from its arrival until raft has
+// handled that call, the former leader counts again. A write can be sent again then.
 func (r *role) namesFormerLeader(term uint64) bool {
 	namedIn := r.namedIn.Load()
 	return namedIn != 0 && r.calls.IsGuarded(namedIn) && !r.calls.IsGuarded(term)
