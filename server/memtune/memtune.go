@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -111,11 +112,21 @@ func programMappings() ([]mapping, error) {
 	if err != nil {
 		return nil, err
 	}
+	maps, err := os.ReadFile("/proc/self/maps")
+	if err != nil {
+		return nil, err
+	}
 	exe, err := os.Readlink("/proc/self/exe")
 	if err != nil {
 		return nil, err
 	}
-	return cleanMappings(smaps, exe), nil
+	return confirmed(cleanMappings(smaps, exe), cleanMappings(maps, exe)), nil
+}
+
+// confirmed returns those mappings from smaps that maps has at the same addresses. qemu-user 7.2 translates only maps.
+// Its smaps has the emulator's addresses, and to unmap those can reset the program's variables.
+func confirmed(fromSmaps, fromMaps []mapping) []mapping {
+	return slices.DeleteFunc(fromSmaps, func(m mapping) bool { return !slices.Contains(fromMaps, m) })
 }
 
 func unmapPages(mappings []mapping) error {

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"testing"
 	"time"
 
@@ -33,6 +34,36 @@ func TestCleanMappings(t *testing.T) {
 	}
 	if got := cleanMappings(nil, "/opt/limpet"); got != nil {
 		t.Errorf("cleanMappings of nothing: got %x, want none", got)
+	}
+}
+
+// TestEmulatorsMappings has the lines of an ARM program in qemu-user 7.2, whose smaps is off by one page. The constants
+// there end in the first page of the variables.
+func TestEmulatorsMappings(t *testing.T) {
+	maps := cleanMappings([]byte(`10000-426000 r-xp 00000000 fe:00 7 /opt/limpet
+430000-810000 r--p 00420000 fe:00 7 /opt/limpet
+810000-862000 rw-p 00800000 fe:00 7 /opt/limpet`), "/opt/limpet")
+	smaps := cleanMappings([]byte(`00011000-00427000 r--p 00000000 fe:00 7 /opt/limpet
+00431000-00811000 r--p 00420000 fe:00 7 /opt/limpet
+00811000-00863000 rw-p 00800000 fe:00 7 /opt/limpet`), "/opt/limpet")
+	if len(maps) != 2 || len(smaps) != 2 {
+		t.Fatalf("got the mappings %x and %x, want two of each", maps, smaps)
+	}
+
+	if got := confirmed(smaps, maps); len(got) != 0 {
+		t.Errorf("got %x, want no mapping", got)
+	}
+}
+
+func TestOwnMappingsAreConfirmed(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux lists the mappings")
+	}
+	code := reflect.ValueOf(programMappings).Pointer()
+	hasCode := func(m mapping) bool { return m.start <= code && code < m.start+m.size }
+
+	if got, err := programMappings(); err != nil || !slices.ContainsFunc(got, hasCode) {
+		t.Errorf("got %x, %v, want a mapping with the address %x", got, err, code)
 	}
 }
 
