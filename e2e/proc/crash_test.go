@@ -18,6 +18,7 @@ func TestCrashFailsTheTest(t *testing.T) {
 		{"bin/limpet", "ready\npanic: boom\n\ngoroutine 1 [running]:\nready\n", 1},
 		{"bin/limpet", "level=ERROR msg=\"http: panic serving 127.0.0.1:1: boom\"\n", 1},
 		{"bin/limpet", "fatal error: concurrent map writes\nWARNING: DATA RACE\n", 2},
+		{"bin/limpet", "SIGSEGV: segmentation violation\nPC=0x4fd28 m=0 sigcode=1 addr=0x0\n", 1},
 		{"bin/limpet", "level=INFO key=\"panic: a value\"\n", 0},
 		{"bin/etcd", "panic: boom\n", 0},
 	} {
