@@ -120,13 +120,14 @@ func programMappings() ([]mapping, error) {
 	if err != nil {
 		return nil, err
 	}
-	return confirmed(cleanMappings(smaps, exe), cleanMappings(maps, exe)), nil
+	return confirmedMappings(smaps, maps, exe), nil
 }
 
-// confirmed returns those mappings from smaps that maps has at the same addresses. qemu-user 7.2 translates only maps.
-// Its smaps has the emulator's addresses, and to unmap those can reset the program's variables.
-func confirmed(fromSmaps, fromMaps []mapping) []mapping {
-	return slices.DeleteFunc(fromSmaps, func(m mapping) bool { return !slices.Contains(fromMaps, m) })
+// confirmedMappings returns the clean mappings in smaps that maps has at the same addresses. qemu-user 7.2 translates
+// only maps. Its smaps has the emulator's addresses, and to unmap those can reset the program's variables.
+func confirmedMappings(smaps, maps []byte, exe string) []mapping {
+	own := cleanMappings(maps, exe)
+	return slices.DeleteFunc(cleanMappings(smaps, exe), func(m mapping) bool { return !slices.Contains(own, m) })
 }
 
 func unmapPages(mappings []mapping) error {

@@ -40,18 +40,18 @@ func TestCleanMappings(t *testing.T) {
 // TestEmulatorsMappings has the lines of an ARM program in qemu-user 7.2, whose smaps is off by one page. The constants
 // there end in the first page of the variables.
 func TestEmulatorsMappings(t *testing.T) {
-	maps := cleanMappings([]byte(`10000-426000 r-xp 00000000 fe:00 7 /opt/limpet
+	maps := []byte(`10000-426000 r-xp 00000000 fe:00 7 /opt/limpet
 430000-810000 r--p 00420000 fe:00 7 /opt/limpet
-810000-862000 rw-p 00800000 fe:00 7 /opt/limpet`), "/opt/limpet")
-	smaps := cleanMappings([]byte(`00011000-00427000 r--p 00000000 fe:00 7 /opt/limpet
+810000-862000 rw-p 00800000 fe:00 7 /opt/limpet`)
+	smaps := []byte(`00011000-00427000 r--p 00000000 fe:00 7 /opt/limpet
 00431000-00811000 r--p 00420000 fe:00 7 /opt/limpet
-00811000-00863000 rw-p 00800000 fe:00 7 /opt/limpet`), "/opt/limpet")
-	if len(maps) != 2 || len(smaps) != 2 {
-		t.Fatalf("got the mappings %x and %x, want two of each", maps, smaps)
-	}
+00811000-00863000 rw-p 00800000 fe:00 7 /opt/limpet`)
 
-	if got := confirmed(smaps, maps); len(got) != 0 {
+	if got := confirmedMappings(smaps, maps, "/opt/limpet"); len(got) != 0 {
 		t.Errorf("got %x, want no mapping", got)
+	}
+	if got := confirmedMappings(smaps, smaps, "/opt/limpet"); len(got) != 2 {
+		t.Errorf("with the same addresses in both files: got %x, want code and constants", got)
 	}
 }
 
