@@ -207,7 +207,7 @@ func (d *diskWriter) step() time.Duration {
 		return wait
 	}
 	d.deferChanges()
-	if !d.flushIfDue() {
+	if d.flushIfDue() != nil {
 		return retryAfter
 	}
 	if d.compactedFloor.Load() < d.s.mem.removableFloor() && !d.s.cfg.RecordsOnly {
@@ -221,16 +221,16 @@ func (d *diskWriter) step() time.Duration {
 	return min(d.flushDueIn(), d.restIfDue())
 }
 
-// flushIfDue returns false after a failure, which it has handled.
-func (d *diskWriter) flushIfDue() bool {
+// flushIfDue has handled the failure that it returns.
+func (d *diskWriter) flushIfDue() error {
 	if d.flushDueIn() > 0 && !d.flushNow.Swap(false) {
-		return true
+		return nil
 	}
 	err := d.flush()
 	if err != nil {
 		d.handleFailure(fmt.Errorf("write to %s: %w", d.s.cfg.Path, err))
 	}
-	return err == nil
+	return err
 }
 
 // handleFailure sets the error that Err returns, logs it if it is a new one, and schedules the next
@@ -421,8 +421,11 @@ func (d *diskWriter) vacuum(bytes int64) error {
 			return err
 		}
 		// A large file takes minutes, for which writes must not wait. On a full disk, the vacuum has to end first.
-		// A flush that has only stopped waiting for the raft log leaves no error.
-		mayFlush = mayFlush && (d.flushIfDue() || d.err.Load() == nil)
+		// Once the caller has given up, a flush does not wait for the raft log, and succeeds only if that is not behind.
+		if mayFlush {
+			err := d.flushIfDue()
+			mayFlush = err == nil || errors.Is(err, errUnlogged)
+		}
 	}
 	if err := d.checkpoint(); err != nil {
 		return err

@@ -91,6 +91,12 @@ func endWaitForTheLog(t *testing.T, end func(*Store, context.CancelFunc)) {
 
 // TestAbandonedDefragmentGoesOnFlushing has a log that is behind during one step of the vacuum.
 func TestAbandonedDefragmentGoesOnFlushing(t *testing.T) {
+	t.Run("healthy disk", func(t *testing.T) { abandonDefragment(t, nil) })
+	t.Run("disk that has failed before", func(t *testing.T) { abandonDefragment(t, errors.New("disk full")) })
+}
+
+// abandonDefragment lets the store still report the error earlier during the vacuum, unless that is nil.
+func abandonDefragment(t *testing.T, earlier error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var s *Store
@@ -100,6 +106,9 @@ func TestAbandonedDefragmentGoesOnFlushing(t *testing.T) {
 			switch {
 			case isArmed && ctx.Err() == nil:
 				cancel()
+				if earlier != nil {
+					s.diskWriter.err.Store(&earlier)
+				}
 				s.SetLogged(s.Applied())
 				put(s, "meanwhile", "v")
 				s.diskWriter.wakeToFlush()
