@@ -421,7 +421,7 @@ func (d *diskWriter) vacuum(bytes int64) error {
 			return err
 		}
 		// A large file takes minutes, for which writes must not wait. On a full disk, the vacuum has to end first.
-		// Once the caller has given up, a flush does not wait for the raft log, and succeeds only if that is not behind.
+		// Once the caller has given up, a flush does not wait for the raft log: it is left out if that is behind.
 		if mayFlush {
 			err := d.flushIfDue()
 			mayFlush = err == nil || errors.Is(err, errUnlogged)

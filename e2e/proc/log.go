@@ -81,7 +81,8 @@ func (l *Log) Tail(n int) string {
 	return strings.Join(lines, "\n")
 }
 
-var crashLine = regexp.MustCompile(`(?m)^(panic: |fatal error: |SIG(BUS|ILL|SEGV): |WARNING: DATA RACE).*|panic serving .*`)
+var crashLine = regexp.MustCompile(
+	`(?m)^(panic: |fatal error: |SIG(BUS|ILL|SEGV): |WARNING: DATA RACE).*|panic serving .*`)
 
 // Crashes returns the first lines of a program's output that report a panic, a fatal error or a data race.
 func Crashes(output string) []string { return crashLine.FindAllString(output, 10) }
