@@ -121,6 +121,7 @@ func FuzzRender(f *testing.F) {
 	usePages(f)
 	f.Add(strings.ReplaceAll(examplePage, "'", "`"))
 	f.Add("|\n|\n|a|b|\n\n#\n```")
+	f.Add("| a |\n|---|\n**")
 	f.Fuzz(func(t *testing.T, source string) {
 		if text := render("slow", parse(source)); text != "" && !strings.HasSuffix(text, "\n") {
 			t.Errorf("got %q, want whole lines", text)

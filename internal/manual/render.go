@@ -120,7 +120,8 @@ func tableText(source string) string {
 		if i == 1 { // the line below the head
 			continue
 		}
-		line = strings.NewReplacer(`\|`, "|", "|", "\t").Replace(line[1:max(1, len(line)-1)])
+		line = strings.TrimSuffix(strings.TrimPrefix(line, "|"), "|")
+		line = strings.NewReplacer(`\|`, "|", "|", "\t").Replace(line)
 		cells := strings.Split(line, "\t")
 		for j := range cells {
 			cells[j] = strings.TrimSpace(cells[j])

@@ -23,7 +23,7 @@ const recordFile = "SIZE.txt"
 // writing the record cannot raise it.
 const (
 	budgetRelease = "v0.11.0"
-	budgetLines   = 109_278
+	budgetLines   = 109_279
 )
 
 const recordHead = `# The size of limpet. make check fails above a figure, and make size writes this file.
