@@ -39,7 +39,6 @@ func printReport(w *strings.Builder, r *report.Report) {
 	if r.Rotation != nil {
 		fmt.Fprintf(w, "the token is being rotated: %s\n", rotationText(r))
 	}
-	fmt.Fprintln(w)
 }
 
 func printWitnessReport(w *strings.Builder, r *report.Report) {

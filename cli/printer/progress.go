@@ -13,6 +13,8 @@ const (
 	progressInterval = 200 * time.Millisecond
 	// quietTime is how long a ProgressLine waits for an update before it shows the age of its step.
 	quietTime = 2 * time.Second
+	// maxShownText leaves room for the step and its age in 80 columns.
+	maxShownText = 60
 )
 
 // ProgressLine shows on a terminal how far a step is, in a line that it overwrites. While a part of the step counts no
@@ -56,6 +58,15 @@ func (p *ProgressLine) Update(done, total int64) {
 	}
 	rate := int64(float64(done) / max(time.Since(p.began).Seconds(), 0.001))
 	p.showLocked(fmt.Sprintf("%s%s, %s/s", SizeText(done), of, SizeText(rate)))
+}
+
+// Show shows a text in place of the bytes. It cuts the text, since it can overwrite only one row of the terminal.
+func (p *ProgressLine) Show(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.w != nil {
+		p.showLocked(fmt.Sprintf("%v, %.*s", time.Since(p.began).Round(time.Second), maxShownText, Printable(text)))
+	}
 }
 
 func (p *ProgressLine) showAge() {

@@ -52,12 +52,7 @@ func (r *Report) assessDifferences() {
 	if len(r.Findings) == before && len(unwarned) == len(boards) && len(boards) > 1 {
 		r.add(finding.MembersAlike.New("All nodes have the same time, limpet version and limpet settings."))
 	}
-	expected := 0
-	for _, m := range known {
-		expected = max(expected, m.Health.ExpectedBoards)
-	}
-	voters := len(slices.DeleteFunc(boards, func(m MemberReport) bool { return !m.votes() }))
-	if expected > 1 && voters > expected {
+	if voters, expected := r.countBoards(); expected > 1 && voters > expected {
 		r.add(finding.MoreVoters.New(fmt.Sprintf("%d nodes vote, but --bootstrap-expect is %d.", voters, expected)))
 	}
 }
