@@ -116,11 +116,12 @@ func askForReport(ctx context.Context, c *cli.Context, dir string) (*report.Repo
 
 	// This user may lack the rights for the socket, or the file system may have no sockets.
 	r, err := askClientPorts(ctx, c)
-	if err != nil || errors.Is(socketErr, os.ErrPermission) {
+	if errors.Is(socketErr, os.ErrPermission) {
 		return r, err
 	}
-	if id, err := datadir.ReadIdentity(dir); err != nil || id.MemberID != r.Member {
-		return nil, socketErr // another member has the port
+	id, idErr := datadir.ReadIdentity(dir)
+	if err != nil || idErr != nil || id.MemberID != r.Member { // another member may have the port
+		return nil, socketErr
 	}
 	return r, nil
 }
