@@ -73,6 +73,8 @@ const stdoutName = "-"
 func issueCommand(name, usage string, issue func(trust.Issuer, string, []string) (cert, key []byte, err error)) *cli.Command {
 	return &cli.Command{
 		Name: name, Usage: usage,
+		Description: "If the files exist, the command keeps them, provided that the key fits, and the certificate\n" +
+			"has these names and comes from the current CA. Otherwise it fails, unless you add --force.",
 		Flags: []cli.Flag{
 			connect.DataDirFlag(),
 			&cli.StringFlag{Name: "cn", Usage: "common name", Required: true},
@@ -87,40 +89,29 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 			if err != nil {
 				return err
 			}
-			cert, key, err := issue(token.Issuer(c.Bool("browser")), c.String("cn"), c.StringSlice("san"))
+			issuer := token.Issuer(c.Bool("browser"))
+			cert, key, err := issue(issuer, c.String("cn"), c.StringSlice("san"))
 			if err != nil {
 				return err
 			}
-			if c.String("out") == stdoutName {
+			prefix := c.String("out")
+			if prefix == stdoutName {
 				_, err = printer.Private(c.App.Writer).Write(append(cert, key...))
 				return err
 			}
-			return writeCertAndKey(c.String("out"), cert, key, c.Bool("force"))
+
+			ca, err := issuer.CAPEM()
+			if err != nil {
+				return err
+			}
+			isKept, err := issued{cert, key, ca}.write(prefix, c.Bool("force"))
+			if isKept {
+				_, err = fmt.Fprintf(c.App.Writer, "kept %s.crt and %[1]s.key, which are valid; --force replaces them\n",
+					printer.Printable(prefix))
+			}
+			return err
 		},
 	}
-}
-
-// writeCertAndKey writes PREFIX.key, and then PREFIX.crt. Root gives them to the owner of the directory, so that a user
-// of sudo can copy them from there.
-func writeCertAndKey(prefix string, cert, key []byte, force bool) error {
-	for _, file := range []string{prefix + ".key", prefix + ".crt"} {
-		if err := CheckWritable(file, force); err != nil {
-			return err
-		}
-	}
-	if err := safefile.Write(prefix+".key", key); err != nil {
-		return err
-	}
-	if err := writePublicFile(prefix+".crt", cert); err != nil {
-		return err
-	}
-
-	owner, err := safefile.OwnerOf(filepath.Dir(prefix + ".key"))
-	if owner != nil { // FAT and NFS may refuse that, and the files are still usable
-		_ = os.Lchown(prefix+".key", owner.UID, owner.GID)
-		_ = os.Lchown(prefix+".crt", owner.UID, owner.GID)
-	}
-	return err
 }
 
 // CheckWritable returns an error if the file exists, unless force is set, or if its folder cannot be read.

@@ -179,8 +179,8 @@ func TestK3sConfig(t *testing.T) {
 	if want := mustRun(t, "cert", "ca", "--data-dir", dir); err != nil || string(ca) != want {
 		t.Errorf("the authority: got %q, %v, want %q", ca, err, want)
 	}
-	_, err = limpet(args...)
-	s.AddRefusal("the certificates exist", err)
+	_, err = limpet(append(args, "--cn", "other")...)
+	s.AddRefusal("other certificates exist", err)
 	file := s.Hide("FILE", filepath.Join(sim.TempDir(t), "limpet.yaml"))
 	mustRun(t, append(args, "--force", "--out", file)...)
 	if data, err := os.ReadFile(file); err != nil || string(data) != secure {

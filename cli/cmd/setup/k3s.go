@@ -31,9 +31,10 @@ func K3sCommand() *cli.Command {
 		Description: "Prints lines for /etc/rancher/k3s/config.yaml. With --out, it writes them to a file,\n" +
 			"such as /etc/rancher/k3s/config.yaml.d/limpet.yaml. If k3s has data that limpet lacks,\n" +
 			"only --force writes there. limpet k3s setup also migrates data and enables mutual TLS.\n\n" +
-			"For a TLS endpoint, it always writes three files into the --certs directory, even\n" +
+			"For a TLS endpoint, it writes three files into the --certs directory, even\n" +
 			"without --out: limpet-ca.crt, limpet-client.crt and limpet-client.key. It does not write these\n" +
-			"files if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n\n" +
+			"files if --datastore-cafile, --datastore-certfile or --datastore-keyfile name other files.\n" +
+			"A second run keeps a valid certificate, and needs --force only to change something.\n\n" +
 			"    limpet k3s-config --endpoint https://127.0.0.1:2379 --data-dir /var/lib/limpet\n" +
 			"    limpet k3s-config --endpoint unix:///run/limpet.sock\n\n" +
 			"--single-server turns off the leader elections, which cause most writes of an idle k3s.\n" +
@@ -87,7 +88,10 @@ func WriteK3sSettings(c *cli.Context, details io.Writer, single bool) error {
 		if err != nil {
 			return err
 		}
-		if err := s.issueCertificates(details, token, k3sCertsFolder, "k3s", true); err != nil {
+		if err := s.nameCertificates(k3sCertsFolder); err != nil {
+			return err
+		}
+		if err := s.issueCertificates(details, token, "k3s", true); err != nil {
 			return err
 		}
 	}
@@ -131,7 +135,7 @@ func checkK3sKeepsData(c *cli.Context, snippet *k3sDatastore) error {
 // writeK3sConfig prints or writes the settings. If they are for the k3s on this machine, it also makes the environment
 // of k3s agree with --single-server.
 func writeK3sConfig(c *cli.Context, snippet *k3sDatastore, out string, single bool) error {
-	text, err := yaml.Marshal(snippet)
+	text, err := snippet.text(single)
 	if err != nil {
 		return err
 	}
@@ -142,7 +146,6 @@ func writeK3sConfig(c *cli.Context, snippet *k3sDatastore, out string, single bo
 			return err
 		}
 		printK3sProblems(c.App.ErrWriter, warnings)
-		text = append(text, k3s.SingleServerYAML()...)
 	}
 	if out != "" {
 		err = writePublicFile(out, text) // kubectl reads it, and it has no secret
@@ -173,6 +176,15 @@ type k3sDatastore struct {
 	Key      string `yaml:"datastore-keyfile,omitempty"`
 }
 
+// text returns the lines for the configuration file of k3s.
+func (s *k3sDatastore) text(single bool) ([]byte, error) {
+	text, err := yaml.Marshal(s)
+	if single {
+		text = append(text, k3s.SingleServerYAML()...)
+	}
+	return text, err
+}
+
 func (s *k3sDatastore) settings() k3s.Datastore {
 	return k3s.Installed().At(s.Endpoint, s.CA, s.Cert, s.Key)
 }
@@ -197,14 +209,6 @@ func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
 	if err != nil {
 		return nil, err
 	}
-	if out := c.String("out"); out != "" {
-		if err := makeK3sFolder(out); err != nil {
-			return nil, err
-		}
-		if err := CheckWritable(out, c.Bool("force")); err != nil {
-			return nil, err
-		}
-	}
 	s := &k3sDatastore{Endpoint: strings.Join(endpoints, ","), CA: c.String("datastore-cafile"), Cert: c.String("datastore-certfile"), Key: c.String("datastore-keyfile")}
 	switch named := s.CA + s.Cert + s.Key; {
 	case (s.Cert == "") != (s.Key == ""):
@@ -212,13 +216,37 @@ func makeK3sDatastore(c *cli.Context) (*k3sDatastore, error) {
 	case named != "" && !secure:
 		return nil, fmt.Errorf("--endpoint %s does not use TLS, but certificate flags are set; write https", s.Endpoint)
 	case named != "" || !secure:
-		return s, nil
+		return s, prepareK3sOut(c, s)
+	}
+
+	if err := s.nameCertificates(c.String("certs")); err != nil {
+		return nil, err
+	}
+	if err := prepareK3sOut(c, s); err != nil {
+		return nil, err
 	}
 	token, err := storedAuthority(c)
 	if err != nil {
 		return nil, err
 	}
-	return s, s.issueCertificates(c.App.ErrWriter, token, c.String("certs"), c.String("cn"), c.Bool("force"))
+	return s, s.issueCertificates(c.App.ErrWriter, token, c.String("cn"), c.Bool("force"))
+}
+
+// prepareK3sOut creates the folder of --out. Without --force, it refuses a file that has other settings than s.
+func prepareK3sOut(c *cli.Context, s *k3sDatastore) error {
+	out := c.String("out")
+	if out == "" {
+		return nil
+	}
+
+	text, err := s.text(c.Bool("single-server"))
+	if err != nil {
+		return err
+	}
+	if err := makeK3sFolder(out); err != nil {
+		return err
+	}
+	return checkReplaceable(out, text, c.Bool("force"))
 }
 
 // makeK3sFolder creates the folder of a file in config.yaml.d, which neither k3s nor its installer creates.
@@ -249,35 +277,45 @@ func checkScheme(endpoints []string) (secure bool, err error) {
 	return first == "https" || first == "unixs", nil
 }
 
-// issueCertificates writes a client's certificate and that of the authority for k3s.
-func (s *k3sDatastore) issueCertificates(w io.Writer, token trust.Token, folder, name string, force bool) error {
+// nameCertificates names the files in folder that issueCertificates writes.
+func (s *k3sDatastore) nameCertificates(folder string) error {
 	folder, err := filepath.Abs(folder)
-	if err != nil {
-		return err
-	}
-	if err := safefile.MakeDirs(folder, 0o755); err != nil {
-		return err
-	}
 	prefix := filepath.Join(folder, "limpet-client")
 	s.CA, s.Cert, s.Key = filepath.Join(folder, "limpet-ca.crt"), prefix+".crt", prefix+".key"
-	if err := CheckWritable(s.CA, force); err != nil {
+	return err
+}
+
+// issueCertificates writes a client's certificate and that of the authority for k3s. Without force, it keeps a valid
+// certificate.
+func (s *k3sDatastore) issueCertificates(w io.Writer, token trust.Token, name string, force bool) error {
+	folder := filepath.Dir(s.CA)
+	if err := safefile.MakeDirs(folder, 0o755); err != nil {
 		return err
 	}
 	ca, err := token.Issuer(false).CAPEM()
 	if err != nil {
 		return err
 	}
+	if err := checkReplaceable(s.CA, ca, force); err != nil {
+		return err
+	}
+
 	cert, key, err := token.Issuer(false).IssueClient(name, nil)
 	if err != nil {
 		return err
 	}
-	if err := writeCertAndKey(prefix, cert, key, force); err != nil {
+	isKept, err := issued{cert, key, ca}.write(strings.TrimSuffix(s.Cert, ".crt"), force)
+	if err != nil {
 		return err
 	}
 	if err := writePublicFile(s.CA, ca); err != nil {
 		return err
 	}
-	_, _ = fmt.Fprintf(w, "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to %s\n",
-		printer.Printable(folder))
+
+	text := "wrote limpet-ca.crt, limpet-client.crt and limpet-client.key to "
+	if isKept {
+		text = "kept the valid certificate in "
+	}
+	_, _ = fmt.Fprintln(w, text+printer.Printable(folder))
 	return nil
 }
