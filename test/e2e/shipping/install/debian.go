@@ -65,6 +65,11 @@ func debianRoot(t testing.TB, f debianVariant) string {
 		t.Fatal(err)
 	}
 	folder := filepath.Join(cache, "limpet-e2e")
+	root := filepath.Join(folder, f.folderName())
+	if _, err := os.Stat(root); err == nil { // without the lock, which the build of another variant holds for minutes
+		return root
+	}
+
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -76,8 +81,7 @@ func debianRoot(t testing.TB, f debianVariant) string {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	root := filepath.Join(folder, f.folderName())
-	if _, err := os.Stat(root); err == nil {
+	if _, err := os.Stat(root); err == nil { // another test has built it meanwhile
 		return root
 	}
 	if err := checkDebianArchive(); err != nil {
