@@ -28,4 +28,5 @@ func (r *Report) AssessReader(version string) {
 	text := m.label() + " runs limpet " + cmp.Or(m.Version, "of another release") + ", which does not mix with this " +
 		"program, " + version + ". So this report may be incomplete."
 	r.add(kind.Advise("Before you restart a member, read:").Run(upgradeSteps).About(m.label(), text))
+	r.Findings.Sort()
 }

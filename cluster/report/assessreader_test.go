@@ -26,5 +26,8 @@ func TestAssessReader(t *testing.T) {
 		if got := r.Findings.Verdict(); got != c.want {
 			t.Errorf("a member of %q: got %q, want %q", c.member.Version, got, c.want)
 		}
+		if len(r.Findings) > len(c.findings) && finding.WritesWork.Matches(r.Findings[0]) {
+			t.Errorf("a member of %q: the warning is not the first of %v", c.member.Version, r.Findings)
+		}
 	}
 }
