@@ -26,7 +26,7 @@ func adviseForPod(findings finding.List) {
 			f.Command = "limpet help kubernetes/restore-all-pods"
 		case finding.NoLeader.Matches(*f) && f.Command != "":
 			f.Command = "limpet help kubernetes/recover-a-lost-quorum"
-		case finding.VersionsDiffer.Matches(*f):
+		case finding.VersionsDiffer.Matches(*f) && !strings.HasSuffix(f.Command, "skip-a-release"):
 			f.Remedy = "Wait for the rollout, or finish the upgrade:"
 			f.Command = "limpet help kubernetes/upgrade-with-helm"
 		}
