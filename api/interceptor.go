@@ -94,7 +94,15 @@ type openStream struct {
 	cancel        context.CancelCauseFunc
 	requireLeader bool
 	needsEvents   bool
+	// mayBeSingleUntil is set for a keepalive. Until then, it may be a client's single renewal.
+	mayBeSingleUntil time.Time
 }
+
+// singleKeepAliveTime is how long a stream of keepalives counts as a single request. etcd's client does not repeat such
+// a request after "server stopped", so a member that stops answers it, as it answers a put.
+const singleKeepAliveTime = time.Second
+
+func (o *openStream) endsAtStop() bool { return !time.Now().Before(o.mayBeSingleUntil) }
 
 // errLeftBehind makes etcd's clients try another member.
 var errLeftBehind = status.Error(codes.Unavailable,
@@ -113,7 +121,12 @@ func (t *Streams) Interceptor(srv any, ss grpc.ServerStream, info *grpc.StreamSe
 	}
 	needsEvents := info.FullMethod == pb.Watch_Watch_FullMethodName ||
 		info.FullMethod == recipepb.Election_Observe_FullMethodName
-	ctx, done, err := t.add(ss.Context(), &openStream{requireLeader: require, needsEvents: needsEvents})
+	stream := &openStream{requireLeader: require, needsEvents: needsEvents}
+	if info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName {
+		stream.mayBeSingleUntil = time.Now().Add(singleKeepAliveTime)
+	}
+
+	ctx, done, err := t.add(ss.Context(), stream)
 	if err != nil {
 		return err
 	}
@@ -152,7 +165,7 @@ func (t *Streams) add(ctx context.Context, o *openStream) (_ context.Context, do
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.stopped {
+	if t.stopped && o.endsAtStop() {
 		return nil, nil, rpctypes.ErrGRPCStopped
 	}
 	ctx, o.cancel = context.WithCancelCause(ctx)
@@ -189,12 +202,12 @@ func (t *Streams) Run(ctx context.Context) {
 	}
 }
 
-// Stop ends all streams and refuses new ones.
+// Stop ends all streams and refuses new ones. Single keepalives go on until the gRPC server stops.
 func (t *Streams) Stop() {
 	t.mu.Lock()
 	t.stopped = true
 	t.mu.Unlock()
-	t.end(rpctypes.ErrGRPCStopped, func(*openStream) bool { return true })
+	t.end(rpctypes.ErrGRPCStopped, (*openStream).endsAtStop)
 }
 
 func (t *Streams) end(why error, which func(*openStream) bool) {
