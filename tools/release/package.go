@@ -61,6 +61,9 @@ func (r release) writePackages(f stagingFolder) error {
 	return nil
 }
 
+// needrestartFile keeps needrestart from restarting the services.
+const needrestartFile = "/etc/needrestart/conf.d/limpet.conf"
+
 // preparePackageFiles writes the files that packages have in addition to the program. Settings and scripts
 // are copied from deploy/packages, and the program prints the others.
 func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
@@ -70,6 +73,8 @@ func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
 		packagedConfig:               filepath.Join(source, "config.yaml"),
 		"usr/lib/limpet/config.yaml": filepath.Join(source, "config.yaml"),
 		"usr/lib/limpet/prepare":     filepath.Join(source, "prepare.sh"),
+
+		"deb" + needrestartFile: filepath.Join(source, "needrestart.conf"),
 	}
 	for _, format := range packageFormats {
 		scripts, err := os.ReadDir(filepath.Join(source, format))
@@ -276,7 +281,7 @@ func (p packageFiles) contents(format string) (files.Contents, error) {
 				}
 				c := &files.Content{Source: file, Destination: strings.TrimPrefix(file, root), FileInfo: &files.ContentFileInfo{Mode: 0o644}}
 				switch {
-				case c.Destination == packagedConfig:
+				case c.Destination == packagedConfig, c.Destination == needrestartFile:
 					c.Type = files.TypeConfigNoReplace
 				case c.Destination == "/usr/lib/limpet/prepare", strings.HasPrefix(c.Destination, "/etc/init.d/"):
 					c.FileInfo.Mode = 0o755
