@@ -83,6 +83,7 @@ type fakeData struct {
 func (fakeData) DiskErr() error                     { return nil }
 func (fakeData) BackupReport() *report.BackupReport { return nil }
 func (fakeData) AddFacts(*report.Report)            {}
+func (d fakeData) HasLease(int64) bool              { return false }
 func (d fakeData) IsUnwritten() bool                { return d.isUnwritten }
 
 func (d fakeData) OnOtherCluster(other *Description) {

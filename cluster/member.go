@@ -19,6 +19,8 @@ type Data interface {
 	BackupReport() *report.BackupReport
 	// AddFacts adds the revision, and what follows from the keys, to a report that has its members.
 	AddFacts(*report.Report)
+	// HasLease reports whether a lease exists, as far as this member has applied the log.
+	HasLease(id int64) bool
 	// IsUnwritten reports whether nothing was ever written to this member's cluster.
 	IsUnwritten() bool
 	// OnOtherCluster is called if this member is alone in its cluster though its configuration names others, and it

@@ -3,8 +3,10 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"slices"
 
 	"limpet/cluster/report"
+	"limpet/internal/protocol"
 	"limpet/raftfsm/witness/link"
 )
 
@@ -43,8 +45,16 @@ func (w *witnessServer) testBoards(ctx context.Context, l *witnessLink) {
 	if _, err := l.Call(ctx, link.Request{Op: link.TestBoards}); err != nil {
 		return
 	}
-	data, _ := json.Marshal(w.self.phase().TestWrite(ctx).BoardResults()) // strings cannot fail
-	_, _ = l.Call(ctx, link.Request{Op: link.TestBoards, Data: data})     // the witness has a timeout
+
+	r := w.self.phase().TestWrite(ctx)
+	results := r.BoardResults()
+	isBehind := func(m report.MemberReport) bool { return !m.IsWitness() && m.Protocol[1] < protocol.Own[1] }
+	if !slices.ContainsFunc(r.Members, isBehind) {
+		results[link.AllUpgraded] = "true"
+	}
+
+	data, _ := json.Marshal(results)                                  // strings cannot fail
+	_, _ = l.Call(ctx, link.Request{Op: link.TestBoards, Data: data}) // the witness has a timeout
 }
 
 // ofMember returns the link with the cluster's witness; nil if there is none, or if it does not answer.

@@ -204,6 +204,9 @@ func (w *witnessServer) keepInformed(ctx context.Context, l *witnessLink) {
 		if info.Voter && l.Newest().Is(link.WantsTest) && n.Leader() != 0 {
 			w.testBoards(ctx, l)
 		}
+		if info.Voter {
+			w.serveTurn(ctx, l)
+		}
 		wait.Sleep(ctx.Done(), witnessPause)
 	}
 }

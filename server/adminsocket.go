@@ -14,7 +14,7 @@ func (s *Server) serveAdmin() {
 	a := &admin.Server{
 		Settings: s.cfg, Local: s.peering.local, Backup: &s.peering.backup, Health: s.peering.health,
 		Console: s.consoleAccess, Leave: s.later.leaveCluster, Flush: s.later.flush, Fail: s.life.fail,
-		InCluster: s.life.built, IsCaughtUp: s.later.isCaughtUp,
+		InCluster: s.life.built, IsCaughtUp: s.later.isCaughtUp, TryTurn: s.later.tryTurn, EndTurn: s.later.endTurn,
 	}
 	s.serveHTTP(l, a.Handler())
 }

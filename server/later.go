@@ -103,6 +103,24 @@ func (l *laterParts) leaveCluster(ctx context.Context) error {
 	return err
 }
 
+// tryTurn is cluster.Member.TryTurn.
+func (l *laterParts) tryTurn(ctx context.Context, limit time.Duration) (holder string, _ error) {
+	s := l.services.Load()
+	if s == nil {
+		return "", peercall.ErrInNoCluster
+	}
+	return s.member.TryTurn(ctx, limit)
+}
+
+// endTurn is cluster.Member.EndTurn.
+func (l *laterParts) endTurn(ctx context.Context) error {
+	s := l.services.Load()
+	if s == nil {
+		return peercall.ErrInNoCluster
+	}
+	return s.member.EndTurn(ctx)
+}
+
 // flush writes everything that the member has in memory to its database.
 func (l *laterParts) flush(ctx context.Context) error {
 	s := l.services.Load()

@@ -24,6 +24,9 @@ func (d memberData) AddFacts(r *report.Report) {
 	d.health.AddDataFacts(r)
 }
 
+// HasLease implements cluster.Data.
+func (d memberData) HasLease(id int64) bool { return d.lessor.Has(id) }
+
 // newMember lets the other members use the raft log of r, and returns the member that keeps r in its cluster.
 func (p *peering) newMember(start *cluster.Start, r *replica) *cluster.Member {
 	witnessAddress, _ := p.cfg.ParseWitnessAddress() // Config.Validate returns the error

@@ -195,6 +195,13 @@ func (l *Lessor) Leases() []int64 {
 	return ids
 }
 
+// Has reports whether a lease is granted, and not revoked yet.
+func (l *Lessor) Has(id int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.leases[id] != nil
+}
+
 // HasExpired reports whether this member leads, and a lease has expired but is not revoked yet.
 func (l *Lessor) HasExpired(id int64) bool {
 	l.mu.Lock()

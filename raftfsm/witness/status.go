@@ -3,6 +3,7 @@ package witness
 import (
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strconv"
@@ -121,9 +122,25 @@ func (w *Witness) Handler() http.Handler {
 		}
 		writeJSON(out, code, map[string]string{"health": strconv.FormatBool(s.Trouble() == ""), "reason": s.Trouble()}) // as a member
 	})
-	mux.HandleFunc("POST /status", w.serveTestWrite)
+	mux.HandleFunc("POST /status", onlyThisMachine(w.serveTestWrite))
+	mux.HandleFunc("POST /turn", onlyThisMachine(w.turn.serveTry))
+	mux.HandleFunc("DELETE /turn", onlyThisMachine(w.turn.serveEnd))
 	mux.HandleFunc("GET /metrics", w.serveMetrics)
 	return crosssite.Guard{Hosts: crosssite.MachineNames()}.Wrap(mux)
+}
+
+// onlyThisMachine returns a handler that refuses requests from other machines, and passes the rest to serve.
+func onlyThisMachine(serve http.HandlerFunc) http.HandlerFunc {
+	return func(out http.ResponseWriter, r *http.Request) {
+		host, _, _ := net.SplitHostPort(r.RemoteAddr)
+		from := net.ParseIP(host)
+		here, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+		if !from.IsLoopback() && (here == nil || !here.IP.Equal(from)) {
+			http.Error(out, "limpet: send this request from the witness's machine", http.StatusForbidden)
+			return
+		}
+		serve(out, r)
+	}
 }
 
 func writeJSON(out http.ResponseWriter, code int, v any) {

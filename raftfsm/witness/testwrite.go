@@ -2,7 +2,6 @@ package witness
 
 import (
 	"encoding/json"
-	"net"
 	"net/http"
 	"time"
 
@@ -20,15 +19,7 @@ const (
 )
 
 // serveTestWrite answers with the status after a write to the disk. With ?boards, they write, too.
-// Only this machine may ask.
 func (w *Witness) serveTestWrite(out http.ResponseWriter, r *http.Request) {
-	host, _, _ := net.SplitHostPort(r.RemoteAddr)
-	from := net.ParseIP(host)
-	here, _ := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	if !from.IsLoopback() && (here == nil || !here.IP.Equal(from)) {
-		http.Error(out, "limpet: send this request from the witness's machine", http.StatusForbidden)
-		return
-	}
 	hangs := wait.Sleep(w.startTestWrite(), testWriteTimeout)
 	var results link.TestResults
 	if !hangs && r.URL.Query().Has("boards") {

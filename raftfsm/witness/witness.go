@@ -73,6 +73,7 @@ type Witness struct {
 	testWrite chan struct{} // see startTestWrite; nil if none runs
 
 	boardTest atomic.Pointer[boardTest] // nil if nobody waits for one
+	turn      turnState
 }
 
 // Open starts a witness. It connects to the boards in the background.
@@ -173,7 +174,8 @@ func (w *Witness) hello() link.Hello {
 func (w *Witness) serve(s *link.Session) error {
 	hello := w.hello()
 	from := &caller{s.Board, hello.ID}
-	var begun *boardTest // by this board
+	var begun *boardTest   // by this board
+	var asked *turnRequest // by this board
 	return s.Serve(hello, func(req link.Request) link.Response {
 		if req.Op == link.Inform {
 			if err := w.inform(from, req.Data); err != nil {
@@ -188,9 +190,25 @@ func (w *Witness) serve(s *link.Session) error {
 			}
 			req = link.Request{Op: link.Ping}
 		}
+		asksWish := req.Op == link.Turn && len(req.Data) == 0
+		if req.Op == link.Turn {
+			if !asksWish {
+				w.turn.finish(asked, req.Data)
+			}
+			req = link.Request{Op: link.Ping}
+		}
+
 		resp := w.answer(from, req)
 		if wanted := w.boardTest.Load(); wanted != nil && wanted != begun {
 			resp.Flags |= link.WantsTest
+		}
+		wish, request := w.turn.wish()
+		if request != nil {
+			resp.Flags |= link.WantsTurn
+		}
+		if asksWish && !resp.Is(link.Failed) {
+			asked = request
+			resp.Data, _ = json.Marshal(wish) // a number and a bool cannot fail
 		}
 		return resp
 	})

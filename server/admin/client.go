@@ -21,6 +21,9 @@ import (
 	"limpet/server/sharedbackup"
 )
 
+// ErrUnknownRequest means that the member runs an earlier release than the command.
+var ErrUnknownRequest = errors.New("the running member is too old for this command: restart it with this program")
+
 // Admin sends requests to the member that runs with a data directory on this machine.
 type Admin struct {
 	dir     string
@@ -170,6 +173,9 @@ func call[T any](ctx context.Context, a *Admin, method, path string, content []b
 	}
 	if resp.StatusCode == http.StatusPreconditionFailed {
 		return answer, ErrOnlyMember
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		return answer, ErrUnknownRequest
 	}
 	if resp.StatusCode != http.StatusOK {
 		return answer, errors.New(string(bytes.TrimSpace(body)))

@@ -26,6 +26,7 @@ const (
 	formPath   = "/member/found"
 	keepPath   = "/member/keep"
 	rejoinPath = "/member/rejoin"
+	turnPath   = "/member/turn"
 	sitePath   = "/site"
 	reportPath = "/cluster"
 	flushPath  = "/flush"
@@ -61,6 +62,9 @@ type Server struct {
 	Console func() (*ConsoleAccess, error)
 	// Leave removes the member from its cluster for good. Flush writes what it has in memory to its database.
 	Leave, Flush func(context.Context) error
+	// TryTurn and EndTurn are those of cluster.Member.
+	TryTurn func(_ context.Context, limit time.Duration) (holder string, _ error)
+	EndTurn func(context.Context) error
 	// Fail makes the member stop.
 	Fail func(error)
 
@@ -90,6 +94,8 @@ func (a *Server) Handler() http.Handler {
 	mux.HandleFunc("POST "+formPath, a.action(a.formEarly))
 	mux.HandleFunc("POST "+keepPath, a.action(func(context.Context) error { return a.Local.Site().Keep() }))
 	mux.HandleFunc("POST "+rejoinPath, a.rejoin)
+	mux.HandleFunc("POST "+turnPath, a.tryTurn)
+	mux.HandleFunc("DELETE "+turnPath, a.endTurn)
 	mux.HandleFunc("GET "+sitePath, a.look)
 	mux.HandleFunc("POST "+flushPath, a.action(a.Flush))
 	mux.HandleFunc("POST "+filesPath, a.storeFiles)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"time"
 
 	"limpet/internal/protocol"
 )
@@ -40,6 +41,7 @@ const (
 	Read                     // the response has batches from At.Index on, if the witness is still in Term
 	AskDamage                // the response has a damage.Report as JSON; only for a witness that has said Damaged
 	TestBoards               // after WantsTest. Without Data, the test begins; then Data has TestResults
+	Turn                     // without Data, the response has a TurnWish; then Data may have a TurnResult
 )
 
 // Request is a message of a board. On the wire, the numbers are uvarints in this order. Data is the rest.
@@ -90,10 +92,29 @@ const (
 	Volatile                     // its folder is or may be in memory, or is mounted without syncs
 	DiskTested                   // it has followed the hint TestsDisk
 	WantsTest                    // it asks the board for a test write; see TestBoards
+	WantsTurn                    // it asks the leader for the turn to stop; see Turn
 )
 
 // TestResults has "stored" or "missing" for each board, by its ID in hex. It is sent as JSON.
 type TestResults map[string]string
+
+// AllUpgraded is a further key of TestResults, which is there if no board runs v0.11.0. A witness of that release can
+// take no turn, and passes on only these results. So its upgrade waits for this key.
+const AllUpgraded = "all_upgraded"
+
+// MaxTurn is the longest time for which a voter can take the turn to stop.
+const MaxTurn = 30 * time.Minute
+
+// TurnWish says whether the witness wants or has the cluster's turn to stop. It is sent as JSON.
+type TurnWish struct {
+	Limit   time.Duration `json:"limit,omitempty"` // it wants the turn for so long
+	HasTurn bool          `json:"has_turn,omitempty"`
+}
+
+// TurnResult is the result of an attempt to take that turn. It is sent as JSON.
+type TurnResult struct {
+	Holder string `json:"holder,omitempty"` // the name of another voter that has the turn; empty if the witness has it
+}
 
 // Response is the answer of the witness. It is encoded like a Request.
 type Response struct {
