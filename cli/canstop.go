@@ -28,17 +28,18 @@ func memberCanStopCommand() *cli.Command {
 			"The command also fails if a member's certificate has expired, or if k3s has several servers\n" +
 			"and runs only on this machine. install.sh and the packages do not check k3s.",
 		Flags: []cli.Flag{
-			connect.DataDirFlag(), printer.OutputFlag(),
+			connect.DataDirFlag(), printer.OutputFlag(), canstop.TurnFlag(),
 			&cli.BoolFlag{Name: "ignore-k3s", Usage: "do not check k3s; use this if you only restart limpet"},
 		},
 		Action: canstop.Action(memberVerdict),
 	})
 }
 
-func memberVerdict(c *cli.Context) (canstop.Verdict, error) {
+// localVoter returns the member that can-stop is about.
+func localVoter(c *cli.Context) (*change.Voter, error) {
 	dir, err := connect.DataDir(c)
 	if err != nil {
-		return canstop.Verdict{}, err
+		return nil, err
 	}
 
 	// A variable may name the directory of an etcd, or the one to which install.sh is about to move the member.
@@ -46,11 +47,22 @@ func memberVerdict(c *cli.Context) (canstop.Verdict, error) {
 	if node, _ := change.FindNode(); node != nil && os.IsNotExist(err) && !cmdline.IsOnCommandLine(c, "data-dir") {
 		dir = node.Config.DataDir
 	}
+	return &change.Voter{Dir: dir, File: change.InstalledFile()}, nil
+}
 
-	return change.CanStop(c.Context, dir, func(r *report.Report) canstop.Votes {
+func memberVerdict(c *cli.Context) (canstop.Verdict, error) {
+	voter, err := localVoter(c)
+	if err != nil {
+		return canstop.Verdict{}, err
+	}
+
+	count := func(r *report.Report) canstop.Votes {
 		v := change.MemberVotes(r)
 		v.HasLastAPIServer = !c.Bool("ignore-k3s") && hasLastAPIServer(r)
 		v.IsCountingK3s = !c.Bool("ignore-k3s") && r.IsCountingK3s && k3s.Installed().HasServer()
 		return v
+	}
+	return canstop.DecideAsFlagged(c, voter, func() (canstop.Verdict, error) {
+		return change.CanStop(c.Context, voter.Dir, count)
 	})
 }

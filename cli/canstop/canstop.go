@@ -49,6 +49,8 @@ type Verdict struct {
 	HasObstacle bool `json:"-"`
 }
 
+func (v Votes) hasQuorum() bool { return v.Total-len(v.Missing) > v.Total/2 }
+
 // Verdict refuses only if waiting helps. A cluster of one or two stops at each restart, whenever that is.
 func (v Votes) Verdict() Verdict {
 	working, needed := v.Total-len(v.Missing), v.Total/2+1
@@ -71,7 +73,7 @@ func (v Votes) Verdict() Verdict {
 		return Verdict{CanStop: true, Reason: reason, Untested: v.Untested}
 	case goesOn:
 		return Verdict{CanStop: true, Reason: "the cluster stays available without it"}
-	case working < needed: // a failed test does not prove that: the cluster may only be slow
+	case !v.hasQuorum(): // a failed test does not prove that: the cluster may only be slow
 		return Verdict{CanStop: true, Reason: "the cluster has no quorum anyway"}
 	case v.Total < 3:
 		return Verdict{CanStop: true, Reason: "a cluster with fewer than three voters is always unavailable while " +

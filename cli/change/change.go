@@ -31,8 +31,8 @@ type Options struct {
 	Force   bool // skip the checks that protect the cluster and the data
 	// MayWait accepts a member that waits for other boards after the restart, unless it has served before.
 	MayWait bool
-	// ByInstaller means that install.sh calls. It has asked whether the member can stop, before it replaced the
-	// program. It may not have made the service yet.
+	// ByInstaller means that install.sh calls. It has taken the turn, and asked whether the member can stop, before it
+	// replaced the program. It may not have made the service yet.
 	ByInstaller bool
 }
 
@@ -46,6 +46,7 @@ type Change struct {
 	file          string
 	before        []byte
 	out, warnings io.Writer
+	waits         io.Writer         // is told why the change waits, also if warnings are discarded
 	token         string            // "": it stays
 	secrets       map[string]string // contents by path
 	named         []string          // the keys that the caller has set, also to their old values
@@ -55,6 +56,7 @@ type Change struct {
 	old, next       settings.Config
 	oldPaths, paths systemd.Service // what the service needs for old and for next
 	moves           bool            // the data moves from old.DataDir to next.DataDir
+	inTurn          *Voter          // nil unless the change has asked for the turn to stop
 }
 
 // Begin reads a configuration file, which may be missing. Only Apply writes.
@@ -63,7 +65,8 @@ func Begin(file string, out, warnings io.Writer) (*Change, error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("--file: %w", err)
 	}
-	c := &Change{file: file, before: before, out: out, warnings: warnings, secrets: map[string]string{}}
+	c := &Change{file: file, before: before, out: out, warnings: warnings, waits: warnings}
+	c.secrets = map[string]string{}
 	c.Changes = []string{} // not null in JSON
 	if c.Document, err = serverflags.ReadDocument(file, before); err != nil {
 		return nil, err
@@ -145,6 +148,7 @@ func (c *Change) warn(format string, args ...any) {
 // Apply checks, prints and writes the change. If that or the restart fails, it puts the old files back, and restarts
 // a service that was running. Except for a dry run, it must be called within Node.Run.
 func (c *Change) Apply(ctx context.Context, o Options) error {
+	defer c.endTurn(ctx)
 	if err := c.check(ctx, o); err != nil {
 		return err
 	}

@@ -280,23 +280,43 @@ func (c *Change) checkToken(ctx context.Context, o Options) error {
 		"If the token is correct, add --force")
 }
 
-func (c *Change) checkStop(ctx context.Context, o Options) error {
-	if !o.Restart || o.Force || c.Service == nil || !c.Service.IsRunning(ctx) {
+// checkStop waits for the cluster's turn to stop, also with Options.Force. The caller must call endTurn.
+func (c *Change) checkStop(ctx context.Context, o Options) (err error) {
+	if !o.Restart || c.Service == nil || !c.Service.IsRunning(ctx) {
 		return nil
 	}
 	// The program may have been replaced while the member ran, also by an install.sh that has not asked.
-	if err := checkProtocols(fetchReport(ctx, c.oldPaths.Data)); err != nil {
+	if err := checkProtocols(fetchReport(ctx, c.oldPaths.Data)); err != nil && !o.Force {
 		return fmt.Errorf("%s cannot restart now: %w. See limpet help upgrade/skip-a-release", c.Service.Name, err)
 	}
 	if o.ByInstaller {
 		return nil
 	}
 
-	verdict, err := CanStop(ctx, c.oldPaths.Data, MemberVotes)
+	voter := &Voter{Dir: c.oldPaths.Data, File: c.file}
+	verdict := canstop.Verdict{CanStop: true}
+	switch {
+	case o.DryRun && o.Force:
+	case o.DryRun:
+		verdict, err = CanStop(ctx, voter.Dir, MemberVotes)
+	case o.Force:
+		c.inTurn = voter
+		_, err = canstop.AwaitTurn(ctx, voter, canstop.RestartLimit, c.waits)
+	default:
+		c.inTurn = voter
+		verdict, err = voter.CanStopInTurn(ctx, c.waits)
+	}
 	if err == nil && !verdict.CanStop && !c.mayRemove(verdict) {
 		return fmt.Errorf("%s cannot restart now: %s. Fix that first, or add --force", c.Service.Name, verdict.Reason)
 	}
 	return err
+}
+
+// endTurn ends the turn of checkStop, unless the member has done that at its start.
+func (c *Change) endTurn(ctx context.Context) {
+	if c.inTurn != nil {
+		c.inTurn.EndTurn(context.WithoutCancel(ctx))
+	}
 }
 
 var certificateKey = lazy.Regexp(`(cert-file|trusted-ca-file|auto-tls)$`)

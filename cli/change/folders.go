@@ -100,6 +100,7 @@ func TakeOverData(owner *safefile.Owner, dataDir, walDir string) error {
 func (c *Change) TryBackup(ctx context.Context, o Options) error {
 	quiet := *c
 	quiet.warnings = io.Discard
+	defer quiet.endTurn(ctx)
 	if err := quiet.check(ctx, o); err != nil || place.IsBucket(quiet.next.Backup.Place) {
 		return err
 	}

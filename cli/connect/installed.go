@@ -11,8 +11,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sys/unix"
 
 	"limpet/cli/serverflags"
@@ -39,18 +41,43 @@ type InstalledMember struct {
 // read. If LIMPET_CONFIG_FILE names another file, that must be readable.
 func FindInstalledMember() (*InstalledMember, error) {
 	named := os.Getenv("LIMPET_CONFIG_FILE")
-	m := &InstalledMember{file: cmp.Or(named, InstalledConfigFile)}
-	if named == "" && unix.Access(m.file, unix.R_OK) != nil {
+	file := cmp.Or(named, InstalledConfigFile)
+	if named == "" && unix.Access(file, unix.R_OK) != nil {
 		return nil, nil
 	}
-	c, cfg, err := serverflags.ReadFile(m.file)
+	m, err := readInstalledMember(file)
 	if err != nil && named == "" { // the member may run all the same, where commands without flags look by default
 		_, _ = fmt.Fprintf(os.Stderr, "limpet: the configuration of this machine's member cannot be read: %v\n", err)
 		return nil, nil
 	} else if err != nil {
 		return nil, fmt.Errorf("the configuration of this machine's member cannot be read: %w; name a member with --endpoints or --data-dir", err)
 	}
-	m.Config, m.clientCert, m.clientKey = cfg, c.String("client-cert-file"), c.String("client-key-file")
+	return m, nil
+}
+
+// InstalledClient returns a client for the member with this configuration file, with that member's Credentials.
+func InstalledClient(file string, timeout time.Duration) (*clientv3.Client, error) {
+	m, err := readInstalledMember(file)
+	if err != nil {
+		return nil, err
+	}
+
+	mc := &Client{Timeout: timeout, listening: map[string]bool{}}
+	if err := mc.useMember(m); err != nil {
+		return nil, err
+	}
+	return mc.EtcdClient(mc.Endpoints...)
+}
+
+func readInstalledMember(file string) (*InstalledMember, error) {
+	c, cfg, err := serverflags.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+
+	m := &InstalledMember{
+		file: file, Config: cfg, clientCert: c.String("client-cert-file"), clientKey: c.String("client-key-file"),
+	}
 	m.Config.DataDir = cmp.Or(m.Config.DataDir, "/var/lib/limpet")
 	sharedbackup.Apply(&m.Config, m.file)
 	m.Endpoint = m.localURL(cfg.ListenClientURLs)

@@ -38,6 +38,7 @@ func main() {
 	program.Complete(app, "")
 	program.AddFacts(app, map[string]program.Fact{
 		"stop-refusal":      witnesscmd.StopRefusal,
+		"end-turn":          witnesscmd.EndTurn,
 		"witness-isolation": witnesscmd.Isolation,
 	})
 	witnesscmd.AddAfterInstall(app)

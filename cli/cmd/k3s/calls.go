@@ -139,7 +139,10 @@ func (b *board) awaitKeys(ctx context.Context, prefix string, keysOnly bool) ([]
 
 // checkCanStop returns an error if a restart of the member would stop its cluster.
 func (b *board) checkCanStop(ctx context.Context) error {
-	verdict, err := change.CanStop(ctx, b.member.Config.DataDir, change.MemberVotes)
+	// Another node's restart is no reason to refuse. This member's restart takes the turn again.
+	voter := &change.Voter{Dir: b.member.Config.DataDir, File: b.file}
+	defer voter.EndTurn(context.WithoutCancel(ctx))
+	verdict, err := voter.CanStopInTurn(ctx, b.c.App.ErrWriter)
 	return cmp.Or(err, verdict.Err())
 }
 

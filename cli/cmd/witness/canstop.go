@@ -44,7 +44,7 @@ func witnessCanStopCommand() *cli.Command {
 	return cmdline.Declare(cmdline.Harmless|cmdline.IgnoresBadOutput, &cli.Command{
 		Name: "can-stop", Usage: "check that the cluster stays available while the witness on this machine is stopped",
 		Description: canstop.Description,
-		Flags:       witnessStatusCommand().Flags,
+		Flags:       append(witnessStatusCommand().Flags, canstop.TurnFlag()),
 		Action:      canstop.Action(witnessVerdict),
 	})
 }
@@ -54,7 +54,9 @@ func witnessVerdict(c *cli.Context) (canstop.Verdict, error) {
 	if err != nil {
 		return canstop.Verdict{}, err
 	}
-	return canstop.Decide(func() (*witness.Status, error) { return testedStatus(address) }, witnessVotes)
+	return canstop.DecideAsFlagged(c, voter(address), func() (canstop.Verdict, error) {
+		return canstop.Decide(func() (*witness.Status, error) { return testedStatus(address) }, witnessVotes)
+	})
 }
 
 // StopRefusal is the fact stop-refusal for a witness.

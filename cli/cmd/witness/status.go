@@ -45,7 +45,26 @@ func witnessStatusCommand() *cli.Command {
 	})
 }
 
+// maxAnswer limits what is read from a witness's status port.
+const maxAnswer = 1 << 20
+
 func fetchWitnessStatus(method, address, query string) (*witness.Status, error) {
+	resp, err := callWitness(method, address, "/status", query)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+
+	s := new(witness.Status)
+	if json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(s) != nil || s.ID == "" {
+		return nil, fmt.Errorf("the program at %s is not a witness: "+
+			"give the witness's --listen-status-address as --address", resp.Request.URL.Host)
+	}
+	return s, nil
+}
+
+// callWitness sends a request to a witness's status port. The caller must close the body of the response.
+func callWitness(method, address, path, query string) (*http.Response, error) {
 	if strings.LastIndex(address, ":") == 0 {
 		address = "127.0.0.1" + address
 	}
@@ -60,18 +79,13 @@ func fetchWitnessStatus(method, address, query string) (*witness.Status, error) 
 	if query != "" {
 		client.Timeout *= 4 // and for the boards
 	}
-	page := &url.URL{Scheme: "http", Host: address, Path: "/status", RawQuery: query}
+	page := &url.URL{Scheme: "http", Host: address, Path: path, RawQuery: query}
 	resp, err := client.Do(&http.Request{Method: method, URL: page})
 	if err != nil {
 		return nil, fmt.Errorf("no witness answers (%w): start it, or give its --listen-status-address as --address. "+
 			"On a member, use limpet status", errors.Unwrap(err))
 	}
-	defer func() { _ = resp.Body.Close() }()
-	s := new(witness.Status)
-	if json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(s) != nil || s.ID == "" {
-		return nil, fmt.Errorf("the program at %s is not a witness: give the witness's --listen-status-address as --address", address)
-	}
-	return s, nil
+	return resp, nil
 }
 
 func printWitnessStatus(w io.Writer, s *witness.Status) error {
