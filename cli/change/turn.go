@@ -1,6 +1,7 @@
 package change
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,14 @@ func (v *Voter) CanStopInTurn(ctx context.Context, out io.Writer) (canstop.Verdi
 	return canstop.DecideInTurn(ctx, v, canstop.RestartLimit, out, decide)
 }
 
+// report waits as long as CanStop does: a member that is only slow must not stop without a turn.
+func (v *Voter) report(ctx context.Context) *report.Report {
+	r, _ := admin.Of(v.Dir).Report(ctx)
+	return cmp.Or(r, new(report.Report))
+}
+
 // Votes implements canstop.Voter.
-func (v *Voter) Votes(ctx context.Context) canstop.Votes { return MemberVotes(fetchReport(ctx, v.Dir)) }
+func (v *Voter) Votes(ctx context.Context) canstop.Votes { return MemberVotes(v.report(ctx)) }
 
 // TryTurn implements canstop.Voter.
 func (v *Voter) TryTurn(ctx context.Context, limit time.Duration) (holder string, _ error) {
@@ -62,7 +69,7 @@ func (v *Voter) EndTurn(ctx context.Context) {
 
 // Before implements canstop.Voter. Members go in the order of their IDs.
 func (v *Voter) Before(ctx context.Context) (names []string) {
-	r := fetchReport(ctx, v.Dir)
+	r := v.report(ctx)
 	own := slices.IndexFunc(r.Members, func(m report.MemberReport) bool { return m.ID == r.Member })
 	if !v.isPrevious || own < 0 {
 		return nil
@@ -79,7 +86,7 @@ func (v *Voter) Before(ctx context.Context) (names []string) {
 
 // atClientPort calls do with the leases of a member of v0.11.0, whose admin socket knows no turns.
 func (v *Voter) atClientPort(ctx context.Context, do func(context.Context, portLeases, []*txn.Member) error) error {
-	r := fetchReport(ctx, v.Dir)
+	r := v.report(ctx)
 	self, err := strconv.ParseUint(r.Member, 16, 64)
 	if err != nil {
 		return fmt.Errorf("the member in %s does not answer", v.Dir)
