@@ -27,13 +27,14 @@ func (r *Report) Missing() (missing []string) {
 	}
 
 	for _, m := range r.Members {
-		switch state := m.State(); {
+		mayStayLearner := m.Role == "learner" && !m.AutoPromote // an operator has added it
+		switch {
 		case !m.Answers:
 			missing = append(missing, m.label()+" does not answer.")
-		case !m.votes() && m.Role != "learner": // an operator has added a learner, and it may stay one
+		case !m.votes() && !mayStayLearner:
 			missing = append(missing, m.label()+" has no vote yet.")
 		case m.cannotWrite(), m.waitsForAuth(), m.Transfer != nil:
-			missing = append(missing, fmt.Sprintf("%s has the state %q.", m.label(), state))
+			missing = append(missing, fmt.Sprintf("%s has the state %q.", m.label(), m.State()))
 		}
 	}
 

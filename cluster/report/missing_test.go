@@ -21,6 +21,10 @@ func TestMissing(t *testing.T) {
 		"no leader": {func(r *Report) { r.Leader = "" }, "a has no leader"},
 		"no write":  {func(r *Report) { r.TestWrite = WriteMissing }, "was not committed"},
 		"alarm":     {func(r *Report) { r.Alarms = []AlarmReport{{"b", "NOSPACE"}} }, "Alarm NOSPACE"},
+		"a learner that has joined by itself": {
+			func(r *Report) { r.Members[2].Role, r.Members[2].AutoPromote = "learner", true },
+			"c has no vote yet.",
+		},
 		"no witness": {
 			func(r *Report) { r.Warn(finding.WitnessMissing, "the expected witness has not joined") },
 			"witness has not joined",

@@ -96,6 +96,8 @@ type MemberReport struct {
 	DiskError string `json:"disk_error,omitempty"`         // why it cannot write its data; empty if it can
 	StalledMs int64  `json:"stalled_ms,omitempty"`         // for how long a write of its log hangs, if it is stalled
 	Replaces  string `json:"replaces,omitempty"`
+	// AutoPromote is set for a learner that has joined by itself, and gets a vote when it has caught up.
+	AutoPromote bool `json:"auto_promote,omitempty"`
 	// RoundTripMicro is the usual time in which it answers a heartbeat of the leader.
 	RoundTripMicro int64 `json:"round_trip_us,omitempty"`
 	// Tokens has the fingerprints of the tokens that it trusts, the one in use first.

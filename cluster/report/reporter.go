@@ -163,6 +163,7 @@ func (p *Reporter) addProgress(r *MemberReport, progress raftfsm.Progress) {
 func (m *MemberReport) setRecord(record *txn.Member, leader uint64, hasVote bool) {
 	m.ID, m.Name, m.Version, m.Format = hex(record.ID), record.Name, record.Version, record.Format
 	m.PeerURLs, m.ClientURLs = record.PeerURLs, record.ClientURLs
+	m.AutoPromote = record.Learner && record.Auto
 	if record.Replaces != 0 {
 		m.Replaces = hex(record.Replaces)
 	}
