@@ -22,7 +22,7 @@ const (
 	reasonBbolt         = "limpet's database is SQLite, not bbolt"
 	reasonLogFiles      = "--max-log-bytes limits the raft log, and old files are removed automatically"
 	reasonPreVote       = "members always do a pre-vote before an election"
-	reasonNoOwnCalls    = "limpet does not connect to itself over the network"
+	reasonOnlyCommands  = "only commands on the node use it, and not the member"
 	reasonNoTraces      = "limpet sends no traces; /metrics with --metrics=extensive has latencies"
 	reasonCorruptCheck  = "--corrupt-check-time compares all data, also before a compaction"
 	reasonSmallSteps    = "compaction runs in steps that are too short to delay clients"
@@ -47,9 +47,8 @@ func ignoredFlags() Flags {
 		ignored("socket-reuse-address", false, "all listeners already reuse addresses"),
 		ignored("raft-read-timeout", 5*time.Second, reasonPeerDeadlines), ignored("raft-write-timeout", 5*time.Second, reasonPeerDeadlines),
 		ignored("pre-vote", true, reasonPreVote),
-		// The member ignores these two, but commands on its machine use them.
-		ignored("client-cert-file", "", reasonNoOwnCalls).with(KeyFile),
-		ignored("client-key-file", "", reasonNoOwnCalls).with(KeyFile),
+		ignored("client-cert-file", "", reasonOnlyCommands).with(KeyFile),
+		ignored("client-key-file", "", reasonOnlyCommands).with(KeyFile),
 		ignored("self-signed-cert-validity", uint(1), "automatic certificates do not expire, "+
 			"so that nodes with a wrong clock can connect"),
 		ignoredChoice("v2-deprecation", "write-only", "the v2 API is served as long as --enable-v2 is on", "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone"),
