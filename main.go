@@ -21,7 +21,7 @@ var version string
 //go:embed docs/slow.md docs/snapshots.md docs/troubleshooting.md docs/upgrade.md docs/wear.md docs/witness.md
 //go:embed docs/import.md docs/k3s-move.md docs/many-sites.md docs/patroni.md docs/tried.md docs/tutorial.md
 //go:embed docs/split-brain.md docs/three-servers.md docs/monitoring.md docs/restore.md
-//go:embed docs/theft.md docs/how-it-works.md docs/one-server.md docs/small-etcd.md
+//go:embed docs/theft.md docs/how-it-works.md docs/one-server.md docs/small-etcd.md docs/etcd-move.md
 var pages embed.FS
 
 func main() {

@@ -78,6 +78,7 @@ var testedElsewhere = map[string]string{
 
 	"three-servers.md": "TestThreeServersTutorial in test/e2e/shipping/install",
 	"monitoring.md":    "TestThreeServersTutorial in test/e2e/shipping/install",
+	"etcd-move.md":     "TestEtcdMove in test/e2e/shipping/install",
 	"one-server.md":    "TestOneServerTutorial in test/e2e/shipping/install",
 	"small-etcd.md":    "TestSmallEtcdTutorial in test/e2e/shipping/install",
 	"failed-node.md":   "TestOperations, TestOnlyBoard and TestBoardDiedBesideWitness in test/e2e/shipping/install",

@@ -29,7 +29,7 @@ var withoutWays = map[string]string{
 	"--discovery-token":    noDiscovery,
 	"--discovery-user":     noDiscovery,
 
-	"--client-key-file":              "limpet ignores the flag",
+	"--client-key-file":              "the member ignores the flag",
 	"k3s-config --datastore-keyfile": "limpet only writes the path into the configuration of k3s",
 	"backup enable --key-out":        "the command writes a new key to the file",
 	"restore --config-file":          "the command writes the file",
