@@ -62,6 +62,7 @@ func backupEnableCommand() *cli.Command {
 				Usage: "encrypt with this public key from limpet backup key; the command then skips the test restore"},
 			&cli.StringFlag{Name: "backup-include", Usage: "extra paths to back up, comma-separated; may be repeated"},
 			&cli.BoolFlag{Name: "force", Usage: "restart the member even if that makes the cluster unavailable"},
+			&cli.BoolFlag{Name: "dry-run", Usage: "only say whether the command would change the backup's settings"},
 			&cli.StringFlag{Name: "data-dir", Usage: "data directory of a member that runs without a service"},
 			cmdline.TempFlag(), program.VerboseFlag(), printer.OutputFlag(),
 		}, serverflags.S3KeyFlags()...),
@@ -92,6 +93,7 @@ type enableOptions struct {
 	include    string
 	hasInclude bool
 	force      bool
+	isDryRun   bool
 }
 
 // readEnableOptions takes AWS's variables for the endpoint of dest, unless a flag or dest itself has one.
@@ -109,6 +111,7 @@ func readEnableOptions(c *cli.Context, dest string) enableOptions {
 		include:    c.String("backup-include"),
 		hasInclude: c.IsSet("backup-include"),
 		force:      c.Bool("force"),
+		isDryRun:   c.Bool("dry-run"),
 	}
 }
 
@@ -148,6 +151,7 @@ type backupEnabler struct {
 	report *report.Report  // the latest one
 
 	hasUnusedFlag bool // the configuration file has an interval or a retention that is not in force
+	isUnchanged   bool // the cluster and this member already have the settings that the command asks for
 
 	place   string
 	store   place.S3
@@ -170,6 +174,17 @@ func (e *backupEnabler) run(ctx context.Context) error {
 			return err
 		}
 	}
+
+	result := enableResult{backupList{e.place, []backupCluster{}}, !e.isUnchanged}
+	if e.isUnchanged {
+		_, _ = fmt.Fprintln(e.out, "no change: the cluster already has this backup")
+	} else if e.opts.isDryRun {
+		_, _ = fmt.Fprintln(e.out, "would enable the backup in", e.place)
+	}
+	if e.opts.isDryRun {
+		return e.opts.PrintResult(result, "nothing was changed (--dry-run)\n")
+	}
+
 	proof, err := e.prove(ctx)
 	if err != nil {
 		return fmt.Errorf("the backup is set up, but not verified: %w. Keep the recovery key, "+
@@ -185,7 +200,14 @@ func (e *backupEnabler) run(ctx context.Context) error {
 			printFact(e.out, "warning", "%s", printer.Printable(f.Text))
 		}
 	}
-	return e.opts.PrintResult(backupList{e.place, []backupCluster{proof}}, "backup in %s: enabled\n", e.place)
+	result.Clusters = []backupCluster{proof}
+	return e.opts.PrintResult(result, "backup in %s: enabled\n", e.place)
+}
+
+// enableResult is what limpet backup enable prints as JSON for an installed member.
+type enableResult struct {
+	backupList
+	Changed bool `json:"changed"` // a dry run says whether a real one would change something
 }
 
 // apply gives the member its flags, and orders the cluster to use them. It restarts the member only for a change, or
@@ -204,9 +226,17 @@ func (e *backupEnabler) apply(ctx context.Context) error {
 	}
 	isInUse := own.Backup != nil && own.Backup.FullPlace == e.place && own.Backup.Error+own.Backup.Warning == ""
 	if isInUse && e.needsNoFlags() {
+		e.isUnchanged = true
 		return nil
 	}
-	if works := isInUse || own.Backup == nil; !works || !e.change.IsBackupInEffect() {
+	works := isInUse || own.Backup == nil
+	restarts := !works || !e.change.IsBackupInEffect()
+	e.isUnchanged = isInUse && !restarts && e.clusterHasKeys()
+	if e.opts.isDryRun {
+		return nil
+	}
+
+	if restarts {
 		options := change.Options{Restart: true, Force: e.opts.force}
 		if err := e.change.TryBackup(ctx, options); err != nil {
 			return err
@@ -231,13 +261,19 @@ func (e *backupEnabler) apply(ctx context.Context) error {
 // needsNoFlags reports whether the member has all that the command asks for from its cluster. A member for k3s finds
 // the files to include by itself.
 func (e *backupEnabler) needsNoFlags() bool {
-	next := e.old
-	next.Backup.Place, next.Snapshots.S3 = e.place, e.store
 	shared := sharedbackup.Stored(&e.old, e.change.Service.Config)
 	hasFiles := e.old.K3s && !e.opts.hasInclude
 	hasNoFlags := shared.Own.Place+shared.Own.PublicKey == "" && !e.hasUnusedFlag
-	return hasFiles && hasNoFlags && shared.PublicKey == e.publicKey &&
-		shared.Bucket == sharedbackup.OwnSettings(&next).Bucket && !e.opts.S3.HasTimeout
+	return hasFiles && hasNoFlags && e.clusterHasKeys() && !e.opts.S3.HasTimeout
+}
+
+// clusterHasKeys reports whether the members already share the public key and the bucket's credentials of this run.
+func (e *backupEnabler) clusterHasKeys() bool {
+	next := e.old
+	next.Backup.Place = e.place
+	next.Snapshots.S3 = e.store
+	shared := sharedbackup.Stored(&e.old, e.change.Service.Config)
+	return shared.PublicKey == e.publicKey && shared.Bucket == sharedbackup.OwnSettings(&next).Bucket
 }
 
 // begin reads the settings, and asks the cluster for those that it remembers.
