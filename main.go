@@ -14,7 +14,7 @@ var version string
 
 // pages has the manual for limpet help. It leaves out the reference and the pages for developers.
 //
-//go:embed docs/backup.md docs/failed-node.md docs/clustering.md docs/console.md
+//go:embed docs/ansible.md docs/backup.md docs/failed-node.md docs/clustering.md docs/console.md
 //go:embed docs/disk-full.md docs/doctor.md docs/getting-started.md
 //go:embed docs/history.md docs/install.md docs/k3s.md docs/kubeadm.md docs/kubernetes.md docs/memory.md
 //go:embed docs/operations.md docs/places.md docs/revert.md docs/schema.md docs/security.md

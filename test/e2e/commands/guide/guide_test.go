@@ -69,6 +69,7 @@ var testedElsewhere = map[string]string{
 	"slow.md":       "TestUpgradeSlowAndFull in test/e2e/shipping/install",
 	"memory.md":     "TestUpgradeSlowAndFull in test/e2e/shipping/install",
 	"many-sites.md": "TestManySites in test/e2e/shipping/install",
+	"ansible.md":    "the tests in ansible_test.go in test/e2e/shipping/install",
 	"revert.md":     "TestOnlyBoard in test/e2e/shipping/install",
 	"snapshots.md":  "TestSnapshots in test/e2e/shipping/install",
 	"places.md":     "TestBucketOfTheManual in test/e2e/shipping/install",
