@@ -66,6 +66,8 @@ need /usr/lib/python3/dist-packages/google/protobuf python3-protobuf
 need /usr/lib/python3/dist-packages/etcd3 python3-etcd3
 need /usr/bin/mypy mypy
 need pyflakes3 pyflakes3
+# the role in deploy/ansible
+need ansible-lint ansible-lint
 [ "${1:-}" != base ] || install_and_exit
 
 # machines with a service manager of their own: test/e2e/shipping/install

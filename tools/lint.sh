@@ -1,12 +1,12 @@
 #!/bin/sh
 # Checks what git tracks: each Go module with go vet and staticcheck, each shell script with shellcheck,
-# the workflows with actionlint, JavaScript with tsc and oxlint, Python with mypy and pyflakes. All checks run, even
-# if an earlier one fails.
+# the workflows with actionlint, JavaScript with tsc and oxlint, Python with mypy and pyflakes, the Ansible role with
+# ansible-lint. All checks run, even if an earlier one fails.
 set -eu
 cd "$(dirname "$0")/.."
 go=${GO:-go}
 
-for tool in shellcheck npm mypy pyflakes3; do
+for tool in shellcheck npm mypy pyflakes3 ansible-lint; do
 	if ! command -v "$tool" >/dev/null; then
 		echo "$tool is missing: please install the package $tool" >&2
 		exit 1
@@ -46,6 +46,10 @@ echo 'tsc, mypy, pyflakes: test/e2e/etcd/conformance'
 (cd test/e2e/etcd/conformance/node && sh install.sh && node_modules/.bin/tsc --checkJs) || status=1
 (cd test/e2e/etcd/conformance/python && mypy --no-error-summary .) || status=1
 pyflakes3 test/e2e/etcd/conformance/python || status=1
+
+echo 'ansible-lint, pyflakes: deploy/ansible'
+(cd deploy/ansible && LC_ALL=C.UTF-8 ansible-lint --offline --strict --profile production limpet.yml roles/limpet </dev/null) || status=1
+pyflakes3 deploy/ansible || status=1
 
 echo 'tsc, oxlint: the console and its tests'
 browser=test/e2e/kubernetes/kube/browser
