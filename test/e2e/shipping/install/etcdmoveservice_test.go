@@ -3,6 +3,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -165,14 +167,23 @@ func (a *application) list(ctx context.Context) (map[string]int64, error) {
 	return revisions, nil
 }
 
+// watch resumes after its last event if a member refuses its token. etcd does that to a new watch now and then, also
+// before the migration, and the client then ends the watch.
 func (a *application) watch(ctx context.Context, seen func(string, int64)) error {
-	for answer := range a.client.Watch(ctx, a.prefix, clientv3.WithPrefix(), clientv3.WithRev(1)) {
-		if err := answer.Err(); err != nil {
+	var rev int64
+	for {
+		err := errors.New("the client has closed it")
+		for answer := range a.client.Watch(ctx, a.prefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1)) {
+			err = cmp.Or(answer.Err(), err)
+			for _, event := range answer.Events {
+				rev = event.Kv.ModRevision
+				seen(strings.TrimPrefix(string(event.Kv.Key), a.prefix), rev)
+			}
+		}
+
+		if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) { // a watch has the error only as text
 			return err
 		}
-		for _, event := range answer.Events {
-			seen(strings.TrimPrefix(string(event.Kv.Key), a.prefix), event.Kv.ModRevision)
-		}
+		time.Sleep(pollInterval)
 	}
-	return errors.New("the client has closed it")
 }
