@@ -19,9 +19,10 @@ import (
 func memberAddNodeCommand() *cli.Command {
 	return &cli.Command{
 		Name: "add-node", Usage: "print the command that installs a further member",
-		Description: "The command has the cluster's settings and its secret token. For k3s, use limpet k3s add-node.",
-		Flags:       []cli.Flag{printer.OutputFlag()},
-		Action:      program.WithArguments(0, 0, memberAddNode),
+		Description: "The command has this node's settings, except its name, addresses and directories. It also has\n" +
+			"two secrets: the token, and the URL of the webhook. For k3s, use limpet k3s add-node.",
+		Flags:  []cli.Flag{printer.OutputFlag()},
+		Action: program.WithArguments(0, 0, memberAddNode),
 	}
 }
 

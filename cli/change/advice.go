@@ -200,10 +200,10 @@ func (c installation) printNextBoard(r *report.Report, token string) {
 	if installer("TERMINAL") != "" {
 		c.info("Run this command on the next node. It contains the cluster's token: keep it secret.")
 	} else {
-		token = "TOKEN"
+		token = HiddenToken
 		c.info("Run this command on the next node. Replace TOKEN with the output of limpet token show on this node:")
 	}
-	variables := shell.New().Set("LIMPET_TOKEN", shell.Literal(token))
+	variables := c.withSecrets(shell.New(), token)
 	if chosen := k3s.Installed().ChosenToken(); c.old.K3s && chosen != "" && installer("TERMINAL") != "" {
 		variables = variables.Set("K3S_TOKEN", shell.Literal(chosen))
 	} else if c.old.K3s && chosen != "" {

@@ -76,7 +76,7 @@ func TestNextBoardFlags(t *testing.T) {
 		"bootstrap-expect: 2; expect-witness: true":      "--bootstrap-expect 2 --expect-witness",
 		"bootstrap-expect: 2; expect-witness: false":     "--bootstrap-expect 2",
 		"cluster-name: berlin; witness-address: w":       "--join HOST --witness-address w --cluster-name berlin",
-		"quota-backend-bytes: 4GB; snapshot-count: 5":    "--join HOST --quota-backend-bytes 4GB",
+		"quota-backend-bytes: 4GB; snapshot-count: 5":    "--join HOST --snapshot-count 5 --quota-backend-bytes 4GB",
 		"ui: false; experimental-max-learners: 2":        "--join HOST --max-learners 2 --ui=false",
 		"auto-compaction-retention: 1h; enable-v2: true": "--join HOST --auto-compaction-retention 1h",
 		"backup: /mnt/my nas; backup-interval: 5s":       "--join HOST",

@@ -20,6 +20,9 @@ import (
 // defaultUserID is the ID that install.sh gives to the service's user.
 const defaultUserID = 800
 
+// HiddenToken stands for the token in a command that must show no secret.
+const HiddenToken = "TOKEN"
+
 // JoinCommand returns the command that installs a further member of the running cluster with the report r. With
 // forK3s, it has --k3s even if this member lacks that setting.
 func (c *Change) JoinCommand(r *report.Report, token string, forK3s bool) shell.Command {
@@ -29,7 +32,23 @@ func (c *Change) JoinCommand(r *report.Report, token string, forK3s bool) shell.
 	joining.old.Backup.Place = cmp.Or(settings.ClusterBackupFlags(r)["backup"], c.old.Backup.Place)
 
 	flags, _ := joining.nextBoardFlags()
-	return shell.New("sh", "install.sh").With(flags...).Set("LIMPET_TOKEN", shell.Literal(token))
+	return c.withSecrets(shell.New("sh", "install.sh").With(flags...), token)
+}
+
+// withSecrets adds the token and the webhook's URL as variables, which no process list shows. If the token is hidden,
+// or the URL cannot be read, the user must set the URL first.
+func (c *Change) withSecrets(command shell.Command, token string) shell.Command {
+	const webhook = "LIMPET_NOTIFY_URL"
+	command = command.Set("LIMPET_TOKEN", shell.Literal(token))
+
+	url, err := c.old.WebhookURL()
+	switch {
+	case url == "" && err == nil:
+		return command
+	case token == HiddenToken || err != nil:
+		return command.Set(webhook, shell.FromVariable(webhook))
+	}
+	return command.Set(webhook, shell.Literal(url))
 }
 
 // JoinSteps returns a sentence for each part of the cluster's settings that the command for the next node cannot carry.
@@ -46,6 +65,9 @@ func (c *Change) JoinSteps() (steps []string) {
 	if values["peer-cert-allowed-cn"]+values["peer-cert-allowed-hostname"] != "" {
 		steps = append(steps, "On each member and in the command below, --peer-cert-allowed-cn or "+
 			"--peer-cert-allowed-hostname must also allow the new node's certificate.")
+	}
+	for _, f := range c.old.MissedFlags() {
+		steps = append(steps, "The command lacks this node's --"+f.Name+". Give the new node its own value.")
 	}
 	return steps
 }
@@ -107,7 +129,7 @@ func (c *Change) clusterFlags(hasK3s bool) (flags []string) {
 
 		isOn, isSwitch := f.Value.(*bool)
 		switch {
-		case omitsPorts && f.Is(settings.ListenURLs):
+		case omitsPorts && f.Is(settings.ListenURLs) && f.Is(settings.OfCluster): // the client ports
 		case getsPortOfK3s && ofK3s[f.Name] == value: // --k3s sets it
 		case isSwitch && *isOn:
 			flags = append(flags, "--"+f.Name)

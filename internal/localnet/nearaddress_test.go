@@ -32,6 +32,8 @@ func TestNextNodeUsesItsOwnAddress(t *testing.T) {
 		"https://[fd00::1]:1":                   "https://[fd00::2]:1",
 		"http://100.64.7.1:1":                   "http://100.64.0.2:1",
 		"http://0.0.0.0:1,unix:///s":            "http://0.0.0.0:1,unix:///s",
+		"10.0.0.1:1":                            "10.0.0.2:1",
+		":1":                                    ":1",
 		"http://192.168.1.1:1":                  refused,
 		"http://near-board1:1":                  refused,
 	} {

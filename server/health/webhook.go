@@ -3,28 +3,18 @@ package health
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"limpet/internal/finding"
-	"limpet/internal/safefile"
-	"limpet/internal/textfile"
 	"limpet/server/notify"
 	"limpet/server/settings"
 )
 
 // openWebhook returns nil if the member has no webhook. An error becomes a finding: it must not prevent a start.
 func openWebhook(c *settings.Start) (*notify.Webhook, error) {
-	url := c.NotifyURL
-	if c.NotifyURLFile != "" {
-		data, err := textfile.Read(c.NotifyURLFile)
-		url = strings.TrimSpace(string(data))
-		if err := cmp.Or(err, settings.CheckWebhookURL(url)); err != nil {
-			return nil, fmt.Errorf("%s: %w", c.NotifyURLFile, safefile.WithoutPath(err))
-		}
-	}
+	url, err := c.WebhookURL()
 	switch {
 	case url == "":
-		return nil, nil
+		return nil, err
 	case c.Machine != nil:
 		return notify.NewWebhook(url, c.Machine.DialContext), nil
 	}

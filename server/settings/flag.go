@@ -23,9 +23,10 @@ const (
 	FormsCluster // it says how a cluster is formed, so a restore leaves it out
 	OfBoard      // a restore leaves it out on another board
 	// OfCluster flags should be alike on all members, or the cluster behaves differently depending on who leads or who
-	// is asked. The command for the next node carries them, and doctor compares them. Every other flag is the node's
-	// own. So are timeouts, since a slow board may need longer ones, and the backup's flags, which members pass on.
+	// is asked. So doctor compares them.
 	OfCluster
+	// NotCarried keeps a flag out of the command for the next node, where no other trait does; see Flag.isCarried.
+	NotCarried
 	// Access flags decide who may connect or log in. Each is OfCluster, or says with ownAccess why the next node is
 	// safe without it. Package test/e2e/commands/access tests each with a client that gets in and one that does not.
 	Access
@@ -38,7 +39,7 @@ const (
 	// its file, and the recovery key does not belong into the backup that it opens.
 	Path
 	KeyFile       // the path of a key or certificate, which an encrypted backup takes along
-	ListenURLs    // the URLs of an OfCluster flag, whose hosts are the node's own
+	ListenURLs    // URLs whose hosts the next node replaces with its own
 	Bytes         // a number that may have a unit such as MiB
 	Seconds       // a duration for which etcd takes a number of seconds
 	Milliseconds  // the same for milliseconds
@@ -103,7 +104,7 @@ const (
 	isInCommand  = "the command for the next node has it in its own way, and the cluster checks it at the join"
 )
 
-// ownAccess marks an Access flag that the command for the next node does not carry, and that doctor does not compare.
+// ownAccess marks an Access flag that may differ between the members, so that doctor does not compare it.
 func (f Flag) ownAccess(reason string) Flag {
 	f.whyOwn = reason
 	return f.with(Access)

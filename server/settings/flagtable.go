@@ -42,7 +42,7 @@ func (c *Config) Flags() Flags {
 			"URLs to listen on for HTTP clients; --listen-client-urls then serves only gRPC"),
 		onClients.flag("cors", &c.CORS, Private|OfCluster|Access,
 			"origins allowed to send cross-origin requests, as http://host:port; * for all (default: none)"),
-		onClients.flag("host-whitelist", &c.HostWhitelist, Private|AllowList|Restricts,
+		onClients.flag("host-whitelist", &c.HostWhitelist, Private|NotCarried|AllowList|Restricts,
 			"hostnames that plain HTTP requests to the client port may use, which prevents DNS rebinding; * allows "+
 				"all. Include 127.0.0.1 for limpet's own commands (default: programs may use any name; "+
 				"for browsers, see --ui-hosts)").ownAccess(hasAddresses),
@@ -61,15 +61,16 @@ func (c *Config) Flags() Flags {
 		onClients.flag("grpc-keepalive-timeout", &c.KeepaliveTimeout, Private, "time to wait for the answer to a ping"),
 		onClients.flag("watch-progress-notify-interval", &c.ProgressEvery, Public,
 			"interval of periodic watch progress notifications"),
-		onEtcdCluster.flag("listen-peer-urls", &c.ListenPeerURLs, Public,
+		onEtcdCluster.flag("listen-peer-urls", &c.ListenPeerURLs, Public|NotCarried,
 			"URLs to listen on for other members").ownAccess(hasAddresses),
 		onEtcdCluster.flag("initial-advertise-peer-urls", &c.AdvertisePeerURLs, Public|OfBoard,
 			"peer URLs that this member advertises to other members"),
 		onLimpetCluster.flag("cluster-name", &c.ClusterName, Public|OfCluster|Access|Common,
 			"name of the cluster, such as its location. A new member joins only a cluster with this name, "+
 				"and a restore uses the name to find the backup"),
-		onLimpetCluster.flag("k3s", &c.K3s, Public, "marks the cluster as a k3s datastore; limpet k3s setup sets "+
-			"this flag. New members must then require client certificates, and this machine backs up its k3s files").
+		onLimpetCluster.flag("k3s", &c.K3s, Public|NotCarried,
+			"marks the cluster as a k3s datastore; limpet k3s setup sets this flag. "+
+				"New members must then require client certificates, and this machine backs up its k3s files").
 			ownAccess(isInCommand),
 		onLimpetCluster.flag("token", &c.Token, Secret,
 			"the cluster's shared secret, which encrypts all traffic between members; at least 32 hexadecimal "+
@@ -87,8 +88,9 @@ func (c *Config) Flags() Flags {
 			"warn in limpet status, and with an alert, until a witness has joined; see limpet witness --help"),
 		onLimpetCluster.flag("witness-address", &c.WitnessAddress, Public|FormsCluster,
 			"host or host:port of a witness that cannot reach this member; the member then connects to the witness"),
-		onLimpetCluster.flag("gossip-address", &c.GossipAddress, Public, "host:port for gossip, TCP and UDP (default: "+
-			"0.0.0.0:2382 with a token, else 127.0.0.1:2382 if gossip is needed)").ownAccess(hasAddresses),
+		onLimpetCluster.flag("gossip-address", &c.GossipAddress, Public|NotCarried,
+			"host:port for gossip, TCP and UDP (default: "+
+				"0.0.0.0:2382 with a token, else 127.0.0.1:2382 if gossip is needed)").ownAccess(hasAddresses),
 		onLimpetCluster.flag("peer-interface", &c.PeerInterfaces, Public|OfBoard|Restricts,
 			"use only these interfaces or subnets between members, such as eth1 or 10.0.0.0/24 (default: all)").
 			ownAccess(hasAddresses),
@@ -113,7 +115,7 @@ func (c *Config) Flags() Flags {
 		onUnsafe.flag("force-new-cluster", &c.ForceNewCluster, Public|FormsCluster,
 			"turn this member into a standalone cluster that keeps all its data. Unlike limpet recover, "+
 				"it asks for no confirmation. Use it only if the other members are permanently lost"),
-		onUnsafe.flag("unsafe-no-fsync", &c.NoFsync, Public,
+		onUnsafe.flag("unsafe-no-fsync", &c.NoFsync, Public|NotCarried,
 			"do not flush writes to disk; a power failure can destroy data; for tests only"),
 		onUsers.flag("auth-token", &c.Login.Token, Private|OfCluster|Access,
 			"simple, or comma-separated JWT options: jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=10m"),
@@ -130,23 +132,25 @@ func (c *Config) Flags() Flags {
 		onCompaction.flag("auto-compaction-retention", &c.AutoCompactionRetention, Public|OfCluster|Common,
 			"how much history to keep: a duration or a number of hours, or in revision mode a number of revisions. "+
 				"0 keeps everything"),
-		onLogging.flag("listen-metrics-urls", &c.ListenMetricsURLs, Public|Common,
+		onLogging.flag("listen-metrics-urls", &c.ListenMetricsURLs, Public|ListenURLs|Common,
 			"extra URLs for metrics and health").ownAccess(onlyOpens),
 		onLogging.flag("notify-url", &c.NotifyURL, Secret|Common,
 			"webhook for plain-text notifications, such as https://ntfy.sh/TOPIC. limpet sends a test message, and "+
 				"then a message whenever the verdict of limpet doctor changes. The URL is a secret, "+
 				"so prefer LIMPET_NOTIFY_URL or --notify-url-file"),
-		onLogging.flag("notify-url-file", &c.NotifyURLFile, Private|KeyFile, "file that holds the webhook URL"),
+		onLogging.flag("notify-url-file", &c.NotifyURLFile, Private|KeyFile|NotCarried,
+			"file that holds the webhook URL"),
 		onClients.flag("enable-v2", &c.V2, Public|OfCluster|Access, "serve etcd's v2 API, under /v2/"),
 		onClients.flag("ui", &c.UI, Public|OfCluster|Access, "serve the web console under /ui/"),
-		onClients.flag("ui-address", &c.UIAddress, Public|Common,
+		onClients.flag("ui-address", &c.UIAddress, Public|ListenURLs|Common,
 			"separate port for the console, such as :2384, with TLS and a login (see limpet console); "+
 				"http://HOST:PORT disables TLS").ownAccess(onlyOpens),
 		onClients.flag("ui-writable", &c.UIWritable, Public,
 			"let the console change keys even if other machines can reach it and authentication is off").
 			ownAccess(onlyOpens),
-		onClients.flag("ui-hosts", &c.UIHosts, Private, "hostnames that browsers may use without TLS, in addition to "+
-			"IP addresses, this machine's hostname and the names in --advertise-client-urls").ownAccess(onlyOpens),
+		onClients.flag("ui-hosts", &c.UIHosts, Private|NotCarried,
+			"hostnames that browsers may use without TLS, in addition to "+
+				"IP addresses, this machine's hostname and the names in --advertise-client-urls").ownAccess(onlyOpens),
 		onClients.flag("enable-grpc-gateway", &c.Gateway, Private|OfCluster|Access,
 			"serve the v3 API as JSON over HTTP, under /v3/"),
 		onLogging.flag("metrics", &c.Metrics, Private, "basic, or extensive to add gRPC latency histograms"),
@@ -197,8 +201,9 @@ func (c *Config) Flags() Flags {
 			"accept only peer certificates with one of these hostnames; needs --peer-cert-file"),
 		onTLS.flag("peer-skip-client-san-verification", &c.PeerTLS.SkipCallerSAN, Private|OfCluster|Access,
 			"accept members that connect from an address that is not in their certificate"),
-		onTLS.flag("peer-auto-tls", &c.PeerAutoTLS, Public, "encrypt traffic between members without a token; anyone "+
-			"who can reach the peer port can then become a member").
+		onTLS.flag("peer-auto-tls", &c.PeerAutoTLS, Public|NotCarried,
+			"encrypt traffic between members without a token; anyone "+
+				"who can reach the peer port can then become a member").
 			ownAccess("the token in the command for the next node replaces it"),
 		onTLS.flag("tls-min-version", &c.TLSMinVersion, Public|OfCluster|Access|Restricts,
 			"minimum TLS version for clients, and for members with their own certificates: TLS1.2 or TLS1.3"),
@@ -271,7 +276,7 @@ func (c *Config) Flags() Flags {
 		experimental("warning-unary-request-duration", c.SlowRequest),
 		experimental("max-learners", c.MaxLearners),
 		experimental("peer-skip-client-san-verification", c.PeerTLS.SkipCallerSAN),
-		onIgnored.flag("experimental-set-member-localaddr", &c.CallFromAdvertised, Private,
+		onIgnored.flag("experimental-set-member-localaddr", &c.CallFromAdvertised, Private|NotCarried,
 			"same as --feature-gates=SetMemberLocalAddr=true (etcd 3.5)"),
 		onEtcdCluster.flag("feature-gates", new(""), Private, "SetMemberLocalAddr=true connects to other members "+
 			"from this member's advertised peer address; etcd's other feature gates have no effect; comma-separated"),

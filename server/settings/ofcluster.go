@@ -56,9 +56,27 @@ func networkSchemes(urls []string) string {
 	return strings.Join(schemes, "+")
 }
 
-// CarriedFlags returns the OfCluster flags that do not have their default value, in the order of the table.
+// isCarried reports whether the command for the next node has the flag. It has every flag, except those that belong to
+// one node or to the forming of the cluster, and secrets. The members pass on the flags of the backup and its bucket.
+func (f Flag) isCarried() bool {
+	const own = NotCarried | OfBoard | OfProcess | Path | FormsCluster | Secret
+	isPassedOn := f.Category == string(onBackup) || strings.HasPrefix(f.Name, "s3-")
+	hasEffect := !f.Is(Ignored) && f.NewerName == ""
+	return hasEffect && !f.Is(own) && !isPassedOn
+}
+
+func (f Flag) hasDefault() bool { return f.Text() == DefaultFlags().Find(f.Name).Text() }
+
+// CarriedFlags returns the flags for the next node that do not have their default value, in the order of the table.
 func (c *Config) CarriedFlags() Flags {
+	return slices.DeleteFunc(c.Flags(), func(f Flag) bool { return !f.isCarried() || f.hasDefault() })
+}
+
+// MissedFlags returns the flags that are set and not carried, although the next node is less safe without them: they
+// keep callers out, or send the snapshots elsewhere.
+func (c *Config) MissedFlags() Flags {
 	return slices.DeleteFunc(c.Flags(), func(f Flag) bool {
-		return !f.Is(OfCluster) || f.Text() == DefaultFlags().Find(f.Name).Text()
+		protects := f.Is(Restricts) || f.Name == "snapshot-dir" || f.Name == "s3-bucket"
+		return f.isCarried() || f.hasDefault() || !protects
 	})
 }

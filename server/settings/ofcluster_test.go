@@ -10,20 +10,24 @@ import (
 
 // TestOwnerOfEachFlag makes the author of a new flag decide whether it is the cluster's or the node's own.
 func TestOwnerOfEachFlag(t *testing.T) {
-	var ofCluster, own strings.Builder
+	var ofCluster, carried, own strings.Builder
 	for _, f := range DefaultFlags() {
 		switch {
 		case f.Is(Ignored) || f.NewerName != "":
 		case f.Is(OfCluster):
 			ofCluster.WriteString(f.Name + "\n")
+		case f.isCarried():
+			carried.WriteString(f.Name + "\n")
 		default:
 			own.WriteString(f.Name + "\n")
 		}
-		if f.Is(OfCluster) && f.Is(OfBoard|OfProcess|Path) {
+		if f.Is(OfCluster) && !f.isCarried() {
 			t.Errorf("--%s is the cluster's, but has a trait of a node's own flag", f.Name)
 		}
 	}
-	golden.Cases(t, map[string]string{"the cluster's": ofCluster.String(), "the node's own": own.String()})
+	golden.Cases(t, map[string]string{
+		"the cluster's": ofCluster.String(), "carried, but not compared": carried.String(), "the node's own": own.String(),
+	})
 }
 
 // TestComparedSpelling checks the values that members of earlier releases compare with their own.

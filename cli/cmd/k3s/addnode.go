@@ -94,7 +94,7 @@ func addNode(c *cli.Context, _ []string) error {
 // joinLine returns the command that installs a further member.
 func (b *board) joinLine(ch *change.Change, showsToken bool) (shell.Command, error) {
 	token, err := datadir.StoredToken(b.member.Config.DataDir)
-	text := "TOKEN"
+	text := change.HiddenToken
 	if showsToken {
 		text = token.Reveal()
 	}
