@@ -10,6 +10,7 @@
 //	OUT/VERSION/limpet-chart.tgz            the chart for Helm
 //	OUT/VERSION/limpet-image.tar            the links and folders of a container image, for the Dockerfile
 //	OUT/VERSION/Dockerfile, install.sh      as in the repository
+//	OUT/VERSION/alerts.yaml                 the alert rules for Prometheus
 //	OUT/VERSION/sha256sums.txt              the hashes of all of these
 //	OUT/dists/CHANNEL                       the package lists for apt, see apt.go
 //	OUT/install.sh                          that of the latest release, for curl | sh
@@ -39,6 +40,9 @@ var (
 	channelPattern = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 	mirrorPattern  = regexp.MustCompile(`^https?://[A-Za-z0-9._:/\[\]-]+[^/]$`)
 )
+
+// alertRules is the file with the rules for Prometheus, in the source.
+const alertRules = "deploy/monitoring/alerts.yaml"
 
 // release holds the settings of one run.
 type release struct {
@@ -181,12 +185,19 @@ func (r release) writeFiles(f stagingFolder, installer []byte) error {
 	if err := writeImageEntries(f.path("limpet-image.tar"), r.time); err != nil {
 		return err
 	}
-	dockerfile, err := os.ReadFile(filepath.Join(r.repo, "deploy", "Dockerfile"))
-	if err != nil {
-		return err
+
+	for _, name := range []string{"deploy/Dockerfile", alertRules} {
+		text, err := os.ReadFile(filepath.Join(r.repo, name))
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(f.path(filepath.Base(name)), text, 0o644); err != nil {
+			return err
+		}
 	}
-	if err := os.WriteFile(f.path("Dockerfile"), dockerfile, 0o644); err != nil || installer == nil {
-		return err
+
+	if installer == nil {
+		return nil
 	}
 	return os.WriteFile(f.path("install.sh"), installer, 0o755)
 }

@@ -74,7 +74,8 @@ func (r release) preparePackageFiles(p packageFiles, f stagingFolder) error {
 		"usr/lib/limpet/config.yaml": filepath.Join(source, "config.yaml"),
 		"usr/lib/limpet/prepare":     filepath.Join(source, "prepare.sh"),
 
-		"deb" + needrestartFile: filepath.Join(source, "needrestart.conf"),
+		"deb" + needrestartFile:        filepath.Join(source, "needrestart.conf"),
+		"usr/share/limpet/alerts.yaml": filepath.Join(r.repo, alertRules),
 	}
 	for _, format := range packageFormats {
 		scripts, err := os.ReadDir(filepath.Join(source, format))
@@ -268,7 +269,8 @@ func (p packageFiles) contents(format string) (files.Contents, error) {
 		{Source: p.path("LICENSE"), Destination: license, FileInfo: &files.ContentFileInfo{Mode: 0o644}},
 		{Destination: packagedData, Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Owner: serviceUser, Group: serviceUser, Mode: 0o700}},
 	}
-	for _, dir := range []string{path.Dir(packagedConfig), "/usr/lib/limpet"} { // rpm removes only the folders that are listed
+	// rpm removes only the folders that are listed.
+	for _, dir := range []string{path.Dir(packagedConfig), "/usr/lib/limpet", "/usr/share/limpet"} {
 		contents = append(contents, &files.Content{Destination: dir, Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o755}})
 	}
 	for _, root := range []string{p.path(), p.path(format)} {

@@ -25,6 +25,7 @@ const packageVersion = "7.8.9~e2e.1"
 var commonFiles = []string{
 	"/etc/limpet/config.yaml", "/usr/bin/limpet", "/usr/lib/limpet/prepare", "/usr/share/bash-completion/completions/limpet",
 	"/usr/share/fish/vendor_completions.d/limpet.fish", "/usr/share/man/man1/limpet.1.gz", "/usr/share/man/man1/limpet-server.1.gz", "/var/lib/limpet",
+	"/usr/share/limpet/alerts.yaml",
 }
 
 func checkFiles(t *testing.T, name string, got []string, more ...string) {

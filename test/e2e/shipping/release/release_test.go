@@ -169,7 +169,7 @@ func TestFolder(t *testing.T) {
 	if installer {
 		all = append(all, "install.sh")
 	}
-	summed := []string{"Dockerfile", "limpet-chart.tgz", "limpet-image.tar", "limpet-oci.tar"}
+	summed := []string{"Dockerfile", "alerts.yaml", "limpet-chart.tgz", "limpet-image.tar", "limpet-oci.tar"}
 	if installer {
 		summed = append(summed, "install.sh")
 	}
