@@ -15,6 +15,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"limpet/backup/place"
 	"limpet/cli/program"
 	"limpet/cli/serverflags"
 	"limpet/internal/fileutil"
@@ -42,6 +43,9 @@ type Change struct {
 	Service *Service        // nil: none is installed for the file
 	Owner   *safefile.Owner // of secrets and folders; by default the user of Service
 	Changes []string        // Apply sets it to the lines that it prints about the changes
+	// Destination is the backup destination of the new settings, if the caller has opened it. That is needed if a key
+	// for it comes from SetSecret.
+	Destination place.Objects
 
 	file          string
 	before        []byte

@@ -78,7 +78,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	}
 
 	for _, check := range []func(context.Context, Options) error{
-		c.checkFolders, c.checkMove, c.checkToken, c.checkCRLs, c.checkStart, c.checkStop,
+		c.checkFolders, c.checkMove, c.checkToken, c.checkCRLs, c.checkStart, c.checkOtherCluster, c.checkStop,
 	} {
 		if err := check(ctx, o); err != nil {
 			return fmt.Errorf("%w. Nothing was changed", err)

@@ -26,6 +26,7 @@ func (e *backupEnabler) openPlace(ctx context.Context) error {
 	}
 	e.place, e.store = place.FullPlace(e.place, store), store
 	e.change.Set("backup", e.place)
+	e.change.Destination = e.objects
 	isBucket := place.IsBucket(e.place)
 	if isBucket && member.Given() && !member.SameStore(store) {
 		return errors.New("the member's snapshots go to another S3 endpoint, and a member supports only one " +

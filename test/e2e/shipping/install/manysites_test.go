@@ -79,6 +79,10 @@ func TestManySites(t *testing.T) {
 	paris.Must("etcdctl put later 1 && systemctl restart limpet")
 	paris.waitDoctor("limpet doctor", 0, "is healthy")
 
+	userData := commandsOfUserData(t, section("Name the site"))
+	spare.Start("user data", userData).MustFail("another cluster named berlin")
+	spare.Must("! systemctl is-active limpet && ! systemctl is-enabled limpet && test ! -e /data/limpet")
+
 	restore := block("restore.md", "A node from a disk image")
 	unnamed := strings.ReplaceAll(restore, "--cluster-name berlin", "")
 	checkSays(t, spare.AsUser(from, unnamed).MustFail("berlin"), "paris")
@@ -87,6 +91,8 @@ func TestManySites(t *testing.T) {
 	spare.waitValue("root", "read-only")
 	spare.checkSettings("data-dir: /data/limpet")
 	checkSays(t, spare.Must("limpet token show"), token)
+	spare.Start("user data", userData).MustSucceed()
+	spare.waitValue("site", "berlin")
 	spare.waitDoctor("limpet doctor", 0, "is healthy")
 }
 
@@ -137,11 +143,16 @@ func (m *Machine) runUserData(text string) {
 		m.t.Log(m.Start("cloud-init", "cloud-init status --wait; cat /var/log/cloud-init-output.log").MustSucceed())
 		return
 	}
+	m.Start("user data", commandsOfUserData(m.t, text)).MustSucceed()
+}
+
+func commandsOfUserData(t testing.TB, text string) string {
+	t.Helper()
 	var data struct {
 		Commands []string `json:"runcmd"`
 	}
 	if err := yaml.UnmarshalStrict([]byte(text), &data); err != nil {
-		m.t.Fatal(err)
+		t.Fatal(err)
 	}
-	m.Start("user data", strings.Join(data.Commands, "\n")).MustSucceed()
+	return strings.Join(data.Commands, "\n")
 }
