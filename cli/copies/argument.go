@@ -13,13 +13,14 @@ import (
 )
 
 // WithArgumentOrFlag returns the action of a command with at most one argument, which a flag may give instead.
+// The argument overrides the variable of the flag.
 func WithArgumentOrFlag(flag string, minArgs int, do func(c *cli.Context, args []string) error) cli.ActionFunc {
 	return func(c *cli.Context) error {
 		switch {
-		case !c.IsSet(flag):
-			return program.WithArguments(minArgs, 1, do)(c)
-		case c.Args().Present():
+		case c.Args().Present() && cmdline.IsOnCommandLine(c, flag):
 			return cmdline.NewUsageError(fmt.Errorf("--%s and an argument are both given; give one", flag))
+		case c.Args().Present(), !c.IsSet(flag):
+			return program.WithArguments(minArgs, 1, do)(c)
 		}
 		return do(c, []string{c.String(flag)})
 	}

@@ -32,19 +32,19 @@ func Command() *cli.Command {
 		backupStatusCommand(),
 		backupFlagsCommand(),
 		cmdline.Declare(cmdline.Harmless, &cli.Command{
-			Name: "list", Usage: "list the clusters and generations in a backup",
+			Name: "list", ArgsUsage: "[PLACE]", Usage: "list the clusters and generations in a backup",
 			Description: "The command needs neither a member nor the recovery key.",
-			Flags:       copies.BackupPlaceFlags(), Action: listBackup,
+			Flags:       copies.BackupPlaceFlags(), Action: withPlace(listBackup),
 		}),
 		cmdline.Declare(cmdline.Harmless, &cli.Command{
-			Name: "verify", Usage: "read a whole backup, and check it",
+			Name: "verify", ArgsUsage: "[PLACE]", Usage: "read a whole backup, and check it",
 			Description: "Checks the hash of each object, and restores the newest state into a temporary file. It\n" +
 				"lists the included files, and the revisions that need another key. If the recovery key is\n" +
 				"not given, it checks only the hashes of an encrypted backup. It exits with 1 if anything\n" +
 				"is corrupt or missing. On a member, it checks that member's cluster, and fails for a\n" +
 				"destination that the cluster has left. --cluster checks any cluster in any destination.",
 			Flags:  append(copies.BackupPlaceFlags(), recoverykey.Flag(), cmdline.TempFlag(), connect.DataDirFlag()),
-			Action: verifyBackup,
+			Action: withPlace(verifyBackup),
 		}),
 		&cli.Command{
 			Name: "key", Usage: "generate the keys for an encrypted backup",
@@ -98,9 +98,21 @@ type placeOptions struct {
 	place, cluster string // each may be empty
 }
 
-func readPlaceOptions(c *cli.Context) placeOptions {
-	return placeOptions{Options: copies.ReadOptions(c), place: c.String("from"), cluster: c.String("cluster")}
+// withPlace returns the action of a subcommand that takes PLACE as its argument, or in --place.
+func withPlace(do func(*cli.Context, placeOptions) error) cli.ActionFunc {
+	return copies.WithArgumentOrFlag("place", 0, func(c *cli.Context, args []string) error {
+		opts := placeOptions{Options: copies.ReadOptions(c), cluster: c.String("cluster")}
+		if len(args) > 0 {
+			opts.place = args[0]
+		}
+		if c.Args().Present() && opts.place == "" {
+			return errEmptyPlace
+		}
+		return do(c, opts)
+	})
 }
+
+var errEmptyPlace = errors.New("PLACE is empty: give a directory, or s3://bucket/prefix")
 
 // backupList is the JSON form of limpet backup list and verify.
 type backupList struct {
@@ -118,8 +130,7 @@ type backupCluster struct {
 	LacksSecretsKey bool `json:"lacks_k3s_secrets_key,omitempty"`
 }
 
-func listBackup(c *cli.Context) error {
-	opts := readPlaceOptions(c)
+func listBackup(c *cli.Context, opts placeOptions) error {
 	return withLines(c.Context, opts, opts.place, opts.cluster, func(place string, lines []*backup.Line) error {
 		list := backupList{Place: place}
 		for _, l := range lines {

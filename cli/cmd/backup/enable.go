@@ -28,7 +28,6 @@ import (
 	"limpet/cluster/kubeservers"
 	"limpet/cluster/report"
 	"limpet/internal/finding"
-	"limpet/internal/shell"
 	"limpet/internal/wait"
 	"limpet/server/admin"
 	"limpet/server/settings"
@@ -51,7 +50,9 @@ func backupEnableCommand() *cli.Command {
 			"    sudo limpet backup enable 's3://boards/kitchen?endpoint=https://s3.example.org'\n\n" +
 			"The command stores a bucket's credentials for the service. It reads them from the flags, AWS_\n" +
 			"variables or root's ~/.aws/credentials. If it finds none, it prompts for them.\n\n" +
-			"Without a service, give --data-dir. All members then use the backup flags of that member.",
+			"It refuses a destination in which an unrelated cluster has this cluster's name.\n\n" +
+			"Without a service, give --data-dir. All members then use the backup flags of that member.\n" +
+			"The command creates a missing directory, and waits until a member has uploaded the data.",
 		Flags: append([]cli.Flag{
 			&cli.StringFlag{Name: "place", Usage: "the `PLACE`, instead of the argument"},
 			&cli.StringFlag{Name: "out", Aliases: []string{"key-out"}, TakesFile: true,
@@ -68,7 +69,7 @@ func backupEnableCommand() *cli.Command {
 		}, serverflags.S3KeyFlags()...),
 		Action: copies.WithArgumentOrFlag("place", 1, func(c *cli.Context, args []string) error {
 			if args[0] == "" {
-				return errors.New("PLACE is empty: give a directory, or s3://bucket/prefix")
+				return errEmptyPlace
 			}
 			if c.IsSet("data-dir") {
 				return shareOwnFlags(c, args[0])
@@ -113,30 +114,6 @@ func readEnableOptions(c *cli.Context, dest string) enableOptions {
 		force:      c.Bool("force"),
 		isDryRun:   c.Bool("dry-run"),
 	}
-}
-
-// shareOwnFlags is the action with --data-dir. It orders a cluster to use the backup flags of a member, whose settings
-// this command cannot change.
-func shareOwnFlags(c *cli.Context, dest string) error {
-	for _, f := range c.Command.Flags {
-		name := f.Names()[0]
-		if cmdline.IsOnCommandLine(c, name) && !slices.Contains([]string{"data-dir", "place", "output"}, name) {
-			return fmt.Errorf("with --data-dir, the member's own flags count: omit --%s", name)
-		}
-	}
-	member := admin.Of(c.String("data-dir"))
-	running, err := member.Settings(c.Context)
-	if err != nil {
-		return err
-	}
-	if place.FullPlace(running.Flags["backup"], place.S3{}) != place.FullPlace(dest, place.S3{}) {
-		return fmt.Errorf("first restart the member with --backup %s", shell.Word(dest))
-	}
-	if err := member.ShareBackup(c.Context); err != nil {
-		return err
-	}
-	return program.DialogOf(c).PrintResult(backupList{dest, []backupCluster{}},
-		"all members now use the backup in %s, and no other; limpet backup verify tests it\n", dest)
 }
 
 // backupEnabler is a run of limpet backup enable.
@@ -369,7 +346,8 @@ func (e *backupEnabler) awaitBase(ctx context.Context) (line string, _ error) {
 		for _, m := range report.Members {
 			switch b := m.Backup; {
 			case b == nil || b.FullPlace != e.place:
-			case m.Health != nil && !m.Health.MayUseBackupKey(e.publicKey): // it has not heard of the order yet
+			case e.publicKey != "" && m.Health != nil && !m.Health.MayUseBackupKey(e.publicKey):
+				// It has not heard of the order yet.
 			case b.Shipping && b.Revision > 0 && !b.SendsBase:
 				return b.Line, nil
 			case b.Error != "":

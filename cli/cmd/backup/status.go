@@ -33,16 +33,16 @@ type backupStatus struct {
 func backupStatusCommand() *cli.Command {
 	flags := slices.DeleteFunc(copies.BackupPlaceFlags(), func(f cli.Flag) bool { return f.Names()[0] == "cluster" })
 	return cmdline.Declare(cmdline.Harmless, &cli.Command{
-		Name: "status", Usage: "show how far behind the backup is, how far back it goes, and what it costs",
+		Name: "status", ArgsUsage: "[PLACE]",
+		Usage: "show how far behind the backup is, how far back it goes, and what it costs",
 		Description: "The command asks a member, and lists the newest generations; with -o json, it lists all\n" +
 			"generations. It exits with 1 if no member can upload, or if uploaded data is missing from the\n" +
 			"destination. Without a member, use limpet backup list.",
-		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: showBackupStatus,
+		Flags: append(connect.ClientFlags(5*time.Second), flags...), Action: withPlace(showBackupStatus),
 	})
 }
 
-func showBackupStatus(c *cli.Context) error {
-	opts := readPlaceOptions(c)
+func showBackupStatus(c *cli.Context, opts placeOptions) error {
 	mc, err := opts.Connect(c.Context)
 	if err != nil {
 		return err

@@ -32,8 +32,7 @@ var errNotWhole = errors.New("the backup is incomplete. If its newest changes ca
 	"member detects the problem before the next full backup, and uploads all data again. To force that upload now, " +
 	"remove the corrupt objects and restart that member. Older generations stay incomplete until they expire")
 
-func verifyBackup(c *cli.Context) error {
-	opts := readPlaceOptions(c)
+func verifyBackup(c *cli.Context, opts placeOptions) error {
 	keys, err := recoverykey.ReadFile(c.Context, opts.RecoveryKeyFile)
 	if err != nil {
 		return err
