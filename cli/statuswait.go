@@ -174,7 +174,8 @@ func withTestWrite(
 func (r readiness) print(c *cli.Context) error {
 	if c.String("output") == "json" {
 		missing := append([]string{}, r.missing...) // an empty list is printed, too
-		return printer.JSON(c.App.Writer, clusterStatus{Cluster: r.report, Endpoints: []memberStatus{}, Missing: missing})
+		status := clusterStatus{Cluster: r.report, Endpoints: []memberStatus{}, Missing: missing}
+		return printer.JSON(c.App.Writer, status)
 	}
 	if r.report == nil {
 		return nil

@@ -54,12 +54,13 @@ func (c *Change) beginsNamedBackup(id datadir.Identity) bool {
 	case next.ClusterName == "", next.Backup.Place == "":
 		return false
 	case !id.InCluster():
-		onlyJoins := searches(*next) && next.BootstrapExpect <= 1 || next.InitialClusterState == "existing"
-		return !onlyJoins && !next.RestoreIfEmpty
+		onlyJoins := searches(*next) && next.BootstrapExpect <= 1
+		return !onlyJoins && next.InitialClusterState != "existing" && !next.RestoreIfEmpty
 	}
 
 	isChanged := backupPlaceOf(next) != backupPlaceOf(&c.old) || next.ClusterName != c.old.ClusterName
-	return isChanged || id.Backup.Line == "" && slices.Contains(c.named, "backup")
+	isRetried := id.Backup.Line == "" && slices.Contains(c.named, "backup")
+	return isChanged || isRetried
 }
 
 // linesOfName returns the lines in the backup destination that have the cluster's name.

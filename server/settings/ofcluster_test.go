@@ -26,7 +26,8 @@ func TestOwnerOfEachFlag(t *testing.T) {
 		}
 	}
 	golden.Cases(t, map[string]string{
-		"the cluster's": ofCluster.String(), "carried, but not compared": carried.String(), "the node's own": own.String(),
+		"the cluster's": ofCluster.String(), "carried, but not compared": carried.String(),
+		"the node's own": own.String(),
 	})
 }
 

@@ -106,8 +106,8 @@ func issueCommand(name, usage string, issue func(trust.Issuer, string, []string)
 			}
 			isKept, err := issued{cert, key, ca}.write(prefix, c.Bool("force"))
 			if isKept {
-				_, err = fmt.Fprintf(c.App.Writer, "kept %s.crt and %[1]s.key, which are valid; --force replaces them\n",
-					printer.Printable(prefix))
+				_, err = fmt.Fprintf(c.App.Writer,
+					"kept %s.crt and %[1]s.key, which are valid; --force replaces them\n", printer.Printable(prefix))
 			}
 			return err
 		},

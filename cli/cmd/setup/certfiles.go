@@ -24,7 +24,8 @@ func (n issued) write(prefix string, force bool) (isKept bool, _ error) {
 	certFile, keyFile := prefix+".crt", prefix+".key"
 	if _, err := os.Lstat(certFile); err == nil && !force {
 		if err := n.compare(certFile, keyFile); err != nil {
-			return false, fmt.Errorf("%s exists, but %w: choose another name, or replace it with --force", certFile, err)
+			return false, fmt.Errorf("%s exists, but %w: choose another name, or replace it with --force",
+				certFile, err)
 		}
 		return true, nil
 	}

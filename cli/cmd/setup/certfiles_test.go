@@ -46,7 +46,8 @@ func TestSecondCertRefusesAnotherOne(t *testing.T) {
 		line = strings.Replace(line, "--out ", "--out "+folder+"/", 1)
 		mustRun(t, strings.Fields("cert "+line+" --cn a --data-dir "+dir)...)
 	}
-	if err := os.WriteFile(folder+"/mixed.key", []byte(clitest.FileContent(t, folder+"/client.key")), 0o600); err != nil {
+	otherKey := clitest.FileContent(t, folder+"/client.key")
+	if err := os.WriteFile(folder+"/mixed.key", []byte(otherKey), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	before := pairContent(t, folder+"/client")
