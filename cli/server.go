@@ -72,6 +72,7 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 	cfg.Service = installedService(settings.ConfigFile)
 	cfg.RecoveryKey = os.Getenv(serverflags.RecoveryKeyVariable)
 	cfg.Given = settings.Given(c, all)
+	cfg.Given.Digests = serverflags.Digests(cfg)
 	format := c.String("log-format")
 	if !settings.IsSet["log-format"] && logging.ToTerminal(c.String("log-outputs")) {
 		format = "text"

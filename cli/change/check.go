@@ -131,15 +131,19 @@ func (c *Change) checkStart(ctx context.Context, o Options) error {
 		return nil
 	}
 
-	restarts := o.Restart
-	if o.ByInstaller { // it asks before it replaces the program, and restarts with a later call
-		restarts = installer("RESTARTS") != ""
-	}
-	if restarts && !o.Force && c.Service.IsRunning(ctx) {
+	if c.restarts(o) && !o.Force && c.Service.IsRunning(ctx) {
 		return fmt.Errorf("%s would not start again: %w. Fix that first, or add --force", c.Service.Name, err)
 	}
 	c.warn("the member cannot start until this is fixed: %v", err)
 	return nil
+}
+
+// restarts reports whether a restart depends on these checks.
+func (c *Change) restarts(o Options) bool {
+	if o.ByInstaller { // it asks before it replaces the program, and restarts with a later call
+		return installer("RESTARTS") != ""
+	}
+	return o.Restart
 }
 
 // checkDataStays refuses to give a member that is started by hand an empty data directory in place of its own. A file
@@ -242,7 +246,8 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 func (c *Change) checkToken(ctx context.Context, o Options) error {
 	quiet := slog.New(slog.DiscardHandler)
 	source := settings.Config{Token: c.token}
-	if c.token == "" && c.next.TokenFile != c.old.TokenFile {
+	isEdited := c.restarts(o) && replacesToken(c.next) // by a tool, since the member's last start
+	if c.token == "" && (c.next.TokenFile != c.old.TokenFile || isEdited) {
 		source.TokenFile = c.next.TokenFile
 	}
 	dir := c.next.DataDir

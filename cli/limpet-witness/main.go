@@ -40,6 +40,7 @@ func main() {
 		"stop-refusal":      witnesscmd.StopRefusal,
 		"end-turn":          witnesscmd.EndTurn,
 		"witness-isolation": witnesscmd.Isolation,
+		"witness-unapplied": witnesscmd.Unapplied,
 	})
 	witnesscmd.AddAfterInstall(app)
 	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))

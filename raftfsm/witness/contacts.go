@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"limpet/certs/trust"
@@ -45,6 +46,17 @@ func HasContacts(dir string) bool {
 	return readStateFile(stateFileAt(filepath.Join(dir, contactsName)), new(contacts)) == nil
 }
 
+// IsNewInvite reports whether the witness in dir has last started with another invite than inv.
+func IsNewInvite(dir string, inv *Invite) bool {
+	var stored contacts
+	if err := readStateFile(stateFileAt(filepath.Join(dir, contactsName)), &stored); err != nil {
+		return false
+	}
+	return stored.InviteHash != inviteHash(inv) || !slices.Equal(stored.Invited, inv.Boards)
+}
+
+func inviteHash(inv *Invite) string { return fmt.Sprintf("%x", sha256.Sum256(inv.Credentials)) }
+
 // openContacts reads the contacts in dir, and adds the invite. That may be nil, except at the first start.
 func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, error) {
 	f, stored := &contactFile{file: stateFileAt(filepath.Join(dir, contactsName))}, new(contacts)
@@ -65,7 +77,7 @@ func openContacts(dir string, inv *Invite, h *damage.History) (*contactFile, err
 			return
 		}
 		c.Invited = inv.Boards
-		if hash := fmt.Sprintf("%x", sha256.Sum256(inv.Credentials)); hash != c.InviteHash {
+		if hash := inviteHash(inv); hash != c.InviteHash {
 			c.InviteHash, c.Credentials = hash, inv.Credentials
 		}
 	})

@@ -121,10 +121,14 @@ type RunningSettings struct {
 	Flags          map[string]string `json:"flags"` // those of Config.Given
 	ClientURLs     []string          `json:"listen_client_urls"`
 	ClientHTTPURLs []string          `json:"listen_client_http_urls"`
+	Digests        map[string]string `json:"digests"` // those of Config.Given; v0.11.0 has none
 }
 
 func (a *Server) settings(w http.ResponseWriter, _ *http.Request) {
-	running := RunningSettings{a.Settings.Given.Flags, a.Settings.ListenClientURLs, a.Settings.ListenClientHTTPURLs}
+	running := RunningSettings{
+		Flags: a.Settings.Given.Flags, Digests: a.Settings.Given.Digests,
+		ClientURLs: a.Settings.ListenClientURLs, ClientHTTPURLs: a.Settings.ListenClientHTTPURLs,
+	}
 	_ = json.NewEncoder(w).Encode(running) // an error means that the client has gone
 }
 

@@ -228,6 +228,8 @@ func DefaultConfig() Config {
 type Given struct {
 	Flags map[string]string // by their names; without secrets, and with absolute paths
 	Files []string          // the keys and certificates that Flags name
+	// Digests has hashes of the secrets and files that the member reads only at its start, by the names of their flags.
+	Digests map[string]string
 }
 
 // Secrets returns the secrets among the settings, to be removed from texts.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -292,10 +291,8 @@ func (e *examination) checkRestartPending() {
 	if err != nil || running.Flags == nil {
 		return // a member inside another program
 	}
-	changed := maps.Clone(e.config.Given.Flags)
-	maps.Copy(changed, running.Flags)
-	maps.DeleteFunc(changed, func(name, _ string) bool {
-		return running.Flags[name] == e.config.Given.Flags[name] || name == "log-level" // a reload changes that
+	changed := slices.DeleteFunc(change.ChangedFlags(running, *e.config), func(name string) bool {
+		return name == "log-level" // a reload changes that
 	})
 	if len(changed) == 0 {
 		return
@@ -303,7 +300,7 @@ func (e *examination) checkRestartPending() {
 
 	obstacle := cmp.Or(change.CheckSecrets(*e.config), change.FindService(e.file).CheckCommand(*e.config))
 	if !e.addInvalidSettings(finding.Warning, obstacle) {
-		names := strings.Join(slices.Sorted(maps.Keys(changed)), ", ")
+		names := strings.Join(changed, ", ")
 		restart := strings.TrimSuffix("limpet member can-stop --ignore-k3s && "+e.service.command("restart"), " && ")
 		e.add(finding.RestartPending.Run(restart),
 			fmt.Sprintf("The running member's settings differ from those in %s: %s.", e.file, names))
