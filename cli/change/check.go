@@ -42,6 +42,7 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	if needsDataDir && c.Value("data-dir") == "" {
 		c.Set("data-dir", c.defaultDataDir())
 	}
+	c.LocateFile = c.Service.locator(ctx)
 	if err := c.Check(c.warnings, serverflags.Settings()); err != nil {
 		return err
 	}
@@ -87,8 +88,8 @@ func (c *Change) check(ctx context.Context, o Options) error {
 	return nil
 }
 
-// CheckSecrets returns the error with which a start would end, because of a certificate, a key or the token file.
-func CheckSecrets(cfg settings.Config) error {
+// checkSecrets returns the error with which a start would end, because of a certificate, a key or the token file.
+func checkSecrets(cfg settings.Config) error {
 	start := settings.Inspect(cfg)
 	openPeers := start.OpenPeerCerts
 	_, storedErr := datadir.ReadTokens(cfg.DataDir)
@@ -111,7 +112,8 @@ func CheckSecrets(cfg settings.Config) error {
 // change one after the other, it depends on no other setting. A file that cannot be opened may come later.
 func (c *Change) checkCRLs(context.Context, Options) error {
 	noCertificate := func(net.Addr, bool) (*tls.Certificate, error) { return nil, nil }
-	for _, file := range []string{c.next.ClientTLS.CRL, c.next.PeerTLS.CRL} {
+	next := serverflags.MapFiles(c.next, c.LocateFile)
+	for _, file := range []string{next.ClientTLS.CRL, next.PeerTLS.CRL} {
 		_, err := certs.Open(certs.Config{Files: certs.Files{CRL: file}, Issued: noCertificate})
 		if err != nil && !errors.As(err, new(*os.PathError)) {
 			return err
@@ -126,13 +128,18 @@ func (c *Change) checkStart(ctx context.Context, o Options) error {
 	if c.token != "" {
 		next.TokenFile = os.DevNull // this change writes the real one
 	}
-	err := cmp.Or(CheckSecrets(next), c.Service.CheckCommand(next))
+	err := c.Service.CheckStart(ctx, next)
 	if err == nil {
 		return nil
 	}
 
-	if c.restarts(o) && !o.Force && c.Service.IsRunning(ctx) {
-		return fmt.Errorf("%s would not start again: %w. Fix that first, or add --force", c.Service.Name, err)
+	isForced, force := o.Force, "add --force"
+	if o.ByInstaller {
+		isForced = isForced || installer("FORCE_RESTART") != ""
+		force = "set INSTALL_LIMPET_FORCE_RESTART=true"
+	}
+	if c.restarts(o) && !isForced && c.Service.IsRunning(ctx) {
+		return fmt.Errorf("%s would not start again: %w. Fix that first, or %s", c.Service.Name, err, force)
 	}
 	c.warn("the member cannot start until this is fixed: %v", err)
 	return nil
@@ -246,9 +253,10 @@ func (c *Change) checkMove(ctx context.Context, o Options) error {
 func (c *Change) checkToken(ctx context.Context, o Options) error {
 	quiet := slog.New(slog.DiscardHandler)
 	source := settings.Config{Token: c.token}
-	isEdited := c.restarts(o) && replacesToken(c.next) // by a tool, since the member's last start
+	next := serverflags.MapFiles(c.next, c.LocateFile)
+	isEdited := c.restarts(o) && replacesToken(next) // by a tool, since the member's last start
 	if c.token == "" && (c.next.TokenFile != c.old.TokenFile || isEdited) {
-		source.TokenFile = c.next.TokenFile
+		source.TokenFile = next.TokenFile
 	}
 	dir := c.next.DataDir
 	if c.moves {

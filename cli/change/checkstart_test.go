@@ -40,7 +40,7 @@ func TestCheckSecrets(t *testing.T) {
 		cfg.ClientTLS.Cert, cfg.ClientTLS.Key = pair.CertFile, pair.KeyFile
 		c.change(&cfg)
 
-		err := CheckSecrets(cfg)
+		err := checkSecrets(cfg)
 		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want an error with %q", name, err, c.want)
 		}

@@ -25,12 +25,13 @@ func Unapplied(ctx context.Context, file string) ([]string, error) {
 	}
 
 	names := ChangedFlags(running, inFile)
-	for name, digest := range serverflags.Digests(inFile) {
+	located := FindService(file).LocateFiles(ctx, inFile)
+	for name, digest := range serverflags.Digests(located) {
 		if started, isKnown := running.Digests[name]; isKnown && started != digest {
 			names = append(names, name)
 		}
 	}
-	if replacesToken(inFile) {
+	if replacesToken(located) {
 		names = append(names, "the token")
 	}
 	slices.Sort(names)
@@ -55,7 +56,7 @@ func replacesToken(cfg settings.Config) bool {
 
 	start := settings.Inspect(cfg)
 	if err := start.ReadTokens(slog.New(slog.DiscardHandler)); err != nil {
-		return false // CheckSecrets reports it
+		return false // checkSecrets reports it
 	}
 	return start.Tokens.InUse().Fingerprint() != stored.InUse().Fingerprint()
 }

@@ -41,6 +41,7 @@ type service struct {
 	// isPlain means that the unit runs k3s server directly, and that all users can read it.
 	isPlain  bool
 	programs []string // of ExecStart, ExecStartPre and the like
+	options  []string // all of the section Service, as KEY=VALUE
 }
 
 // readService reads files only, so it also works for a service that is restored and was never loaded.
@@ -70,6 +71,13 @@ func ServiceCommand(name string) (args []string, variables map[string]string) {
 		variables[name] = variable.value
 	}
 	return args, variables
+}
+
+// ServiceOptions returns the section Service of any unit and its drop-ins, as KEY=VALUE, in systemd's order.
+func ServiceOptions(name string) []string {
+	s := service{env: map[string]setting{}}
+	s.readUnit("", name)
+	return s.options
 }
 
 // readCommand returns the command line of a unit, or else of a script.
@@ -192,6 +200,7 @@ func (s *service) readUnit(root, name string) (args []string) {
 		options := notService().ReplaceAllString(commentLine().ReplaceAllString(string(data), ""), "")
 		for _, option := range assignment().FindAllStringSubmatch(options, -1) {
 			key, value := option[1], strings.TrimRight(strings.TrimSpace(option[2]), `\`)
+			s.options = append(s.options, key+"="+specifiers.Replace(value))
 			switch {
 			case key == "ExecStart":
 				s.file, command = file, strings.TrimLeft(value, "-+!")

@@ -28,6 +28,9 @@ import (
 // Document is a configuration file that is being changed. Comments, the order of keys and unknown keys
 // are kept.
 type Document struct {
+	// LocateFile returns where Check finds a file that the member sees at path. nil means at that path.
+	LocateFile func(path string) string
+
 	file    string
 	source  []byte // the content before the changes
 	root    yaml.Node
@@ -273,6 +276,9 @@ func (d *Document) Check(w io.Writer, all []Setting) error {
 	}
 	for _, n := range r.Messages {
 		_, _ = fmt.Fprintln(w, "limpet:", strings.TrimSpace(n.Text+" "+strings.TrimSuffix(fmt.Sprintln(n.Attrs...), "\n")))
+	}
+	if d.LocateFile != nil {
+		r.Config = MapFiles(r.Config, d.LocateFile)
 	}
 	return r.Config.Validate()
 }

@@ -8,6 +8,19 @@ import (
 	"limpet/server/settings"
 )
 
+// MapFiles returns cfg with the path of each key, certificate and token replaced by the result of change.
+func MapFiles(cfg settings.Config, change func(path string) string) settings.Config {
+	for _, f := range cfg.Flags() {
+		path, isText := f.Value.(*string)
+		isFile := f.Is(settings.KeyFile) || f.Name == "token-file"
+		if isText && isFile && *path != "" {
+			*path = change(*path)
+		}
+	}
+	cfg.Login.Token = mapJWTKeyFiles(cfg.Login.Token, change)
+	return cfg
+}
+
 // Digests returns a hash for each setting that a member reads only at its start, and that Given does not show: a
 // secret, or the content of a file. The keys are names of flags. A member reads TLS files and the files with a bucket's
 // keys again by itself, and stores its token in its data directory.

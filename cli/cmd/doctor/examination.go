@@ -298,7 +298,7 @@ func (e *examination) checkRestartPending() {
 		return
 	}
 
-	obstacle := cmp.Or(change.CheckSecrets(*e.config), change.FindService(e.file).CheckCommand(*e.config))
+	obstacle := change.FindService(e.file).CheckStart(ctx, *e.config)
 	if !e.addInvalidSettings(finding.Warning, obstacle) {
 		names := strings.Join(changed, ", ")
 		restart := strings.TrimSuffix("limpet member can-stop --ignore-k3s && "+e.service.command("restart"), " && ")
