@@ -88,22 +88,22 @@ func (c installation) warnOfDifferences(r *report.Report) {
 	}
 }
 
-// warnIfApart is for a member that has run alone, has data, and was now told to join others: it stays alone. It takes
-// some seconds until it has seen them.
-func (c installation) warnIfApart(ctx context.Context, report func() *report.Report) {
-	if installer("FIRST") != "" || installer("STARTED") == "" || !ExpectsOthers(&c.old) {
-		return
+// checkNotApart is for a member that has run alone, has data, and is told to join others: it stays alone. After a
+// start, it takes some seconds until it has seen them.
+func (c installation) checkNotApart(ctx context.Context, report func() *report.Report) error {
+	if installer("FIRST") != "" || !ExpectsOthers(&c.old) {
+		return nil
 	}
 	for range 20 {
 		r := report()
 		if len(r.Members) == 1 && WhyApart(r) != "" {
-			c.alert("%s", WhyApart(r))
-			return
+			return errors.New(WhyApart(r))
 		}
-		if len(r.Members) != 1 || !wait.Sleep(ctx.Done(), time.Second) {
-			return
+		if len(r.Members) != 1 || installer("STARTED") == "" || !wait.Sleep(ctx.Done(), time.Second) {
+			break
 		}
 	}
+	return nil
 }
 
 // WhyApart returns why a member stays alone although it was told to join others, or "".

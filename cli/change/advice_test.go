@@ -152,23 +152,24 @@ func TestHasFailedToJoin(t *testing.T) {
 	}
 }
 
-func TestWarnIfApart(t *testing.T) {
+func TestCheckNotApart(t *testing.T) {
 	for lines, want := range map[string]bool{
 		"join: a": true, "discover: true": true, "bootstrap-expect: 3": true,
 		"name: a": false, "bootstrap-expect: 1": false, "join: a; FIRST=true": false, "join: a; STARTED=": false,
 	} {
-		c, out := installed(t, strings.Split(lines, "; ")...)
+		c, _ := installed(t, strings.Split(lines, "; ")...)
+		var err error
 		testtime.Simulate(t, func(t *testing.T) {
 			r, began := &report.Report{Members: make([]report.MemberReport, 1)}, time.Now()
-			c.warnIfApart(t.Context(), func() *report.Report {
+			err = c.checkNotApart(t.Context(), func() *report.Report {
 				if time.Since(began) > 5*time.Second { // it has seen the others
 					r.Findings = finding.List{finding.OwnCluster.New("Apart.")}
 				}
 				return r
 			})
 		})
-		if got := strings.Contains(out.String(), "Apart."); got != want {
-			t.Errorf("%s: got %q, want a warning: %t", lines, out, want)
+		if got := err != nil && strings.Contains(err.Error(), "Apart."); got != want {
+			t.Errorf("%s: got %v, want an error: %t", lines, err, want)
 		}
 	}
 }

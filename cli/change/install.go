@@ -59,8 +59,7 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 		c.Node().WarnOfLostAuth(ctx, c.warnings)
 		c.warnOfDifferences(r)
 		c.warnOfMachine(ctx)
-		c.warnIfApart(ctx, func() *report.Report { return fetchReport(ctx, c.dataDir()) })
-		return true, nil
+		return true, c.checkNotApart(ctx, func() *report.Report { return fetchReport(ctx, c.dataDir()) })
 	case "next":
 		c.printNextSteps(fetchReport(ctx, c.dataDir()))
 		return true, nil

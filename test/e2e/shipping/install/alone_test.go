@@ -19,8 +19,9 @@ func TestAloneThenToldOfOthers(t *testing.T) {
 			m.Install(from, "").MustSucceed()
 			m.Must("etcdctl put its own")
 			m.Install(from, flags, tokenOption).MustFail("client certificates would stop working")
-			text := m.Install(from, flags+" --force", tokenOption).MustSucceed()
 			const toLeave = "To keep the other cluster, run "
+			text := m.Install(from, flags+" --force", tokenOption).MustFail(toLeave)
+			m.Install(from, flags, tokenOption).MustFail(toLeave)
 			join := printedCommand(t, text, toLeave+"limpet member rejoin --cluster [0-9a-f]+")[len(toLeave):]
 			m.waitValue("its", "own")
 			if flags == "--discover" {
