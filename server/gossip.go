@@ -26,16 +26,7 @@ func (p *peering) openGossip(roster *cluster.Roster) (err error) {
 	if p.tokens != nil {
 		key, more = p.tokens.GossipKeys()
 	}
-	bind := p.cfg.GossipAddress
-	if bind == "" {
-		bind = "127.0.0.1"
-		if key != nil && !p.cfg.PeersAreLocal() {
-			bind = "0.0.0.0"
-		}
-	}
-	if _, _, err := net.SplitHostPort(bind); err != nil {
-		bind = net.JoinHostPort(bind, settings.GossipPort)
-	}
+	bind := p.cfg.GossipBind()
 	advertise := ""
 	if _, urls := p.cfg.PeerURLs(); len(urls) > 0 {
 		advertise = gossipAddress(urls[0], bind)

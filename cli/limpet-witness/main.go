@@ -41,6 +41,7 @@ func main() {
 		"end-turn":          witnesscmd.EndTurn,
 		"witness-isolation": witnesscmd.Isolation,
 		"witness-unapplied": witnesscmd.Unapplied,
+		"witness-ports":     witnesscmd.PortRefusal,
 	})
 	witnesscmd.AddAfterInstall(app)
 	os.Exit(program.Run(app, os.Args, witness.ErrRemoved))

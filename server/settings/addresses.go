@@ -121,6 +121,21 @@ func (c *Start) PeersAreLocal() bool {
 	})
 }
 
+// GossipBind returns the host:port on which gossip listens. It needs ReadTokens.
+func (c *Start) GossipBind() string {
+	bind := c.GossipAddress
+	if bind == "" {
+		bind = "127.0.0.1"
+		if c.Tokens != nil && !c.PeersAreLocal() {
+			bind = "0.0.0.0"
+		}
+	}
+	if _, _, err := net.SplitHostPort(bind); err != nil {
+		return net.JoinHostPort(bind, GossipPort)
+	}
+	return bind
+}
+
 // OutgoingAddr returns the address from which this member connects to others, chosen as etcd does. Without
 // one the route decides.
 func (c *Start) OutgoingAddr() (addr netip.Addr, ok bool) {

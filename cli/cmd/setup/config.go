@@ -86,6 +86,21 @@ func SameSettings(c *cli.Context, file string, flags []string) (any, error) {
 	})
 }
 
+// PortRefusal is the fact ports: why a member could not listen, with a file as these flags would change it. It is empty
+// if it could.
+func PortRefusal(c *cli.Context, file string, flags []string) (any, error) {
+	return program.WithFlags(c, ConfigCommand().Command("set"), flags, func(c *cli.Context) (string, error) {
+		ch, err := change.Begin(file, c.App.Writer, c.App.ErrWriter)
+		if err != nil {
+			return "", err
+		}
+		if err := editConfig(c, ch, configSettings()); err != nil {
+			return "", err
+		}
+		return ch.PortRefusal()
+	})
+}
+
 // ParseSettings parses words as limpet config set does, with the same errors, and changes nothing. It returns nil if
 // the words only ask for help, which it prints.
 func ParseSettings(c *cli.Context, words []string) (parsed *cli.Context, _ error) {
@@ -187,7 +202,8 @@ func setConfig(c *cli.Context, all []serverflags.Setting) error {
 	return changeConfig(c, ch, file, all)
 }
 
-func changeConfig(c *cli.Context, ch *change.Change, file string, all []serverflags.Setting) (err error) {
+// editConfig puts the flags and variables into ch.
+func editConfig(c *cli.Context, ch *change.Change, all []serverflags.Setting) (err error) {
 	if name := c.String("token-owner"); name != "" {
 		if ch.Owner, err = change.LookUpOwner(name); err != nil {
 			return err
@@ -204,6 +220,13 @@ func changeConfig(c *cli.Context, ch *change.Change, file string, all []serverfl
 	}
 	for _, key := range c.StringSlice("unset") {
 		ch.Unset(key)
+	}
+	return nil
+}
+
+func changeConfig(c *cli.Context, ch *change.Change, file string, all []serverflags.Setting) error {
+	if err := editConfig(c, ch, all); err != nil {
+		return err
 	}
 	o := change.Options{
 		DryRun: c.Bool("dry-run"), Restart: c.Bool("restart"), Force: c.Bool("force"), MayWait: true,

@@ -43,7 +43,7 @@ var notRun = map[string]string{
 	"witness.md sudo chown 65532 invite": "" +
 		"there is no Docker; TestImageRuns in test/e2e/shipping/release starts a witness in the image",
 
-	"install.md sudo dnf install " + release + "limpet-linux-arm64.rpm && sudo systemctl enable --now limpet": "" +
+	"install.md sudo dnf install " + release + "limpet-linux-arm64.rpm": "" +
 		"there is no Fedora; test/e2e/shipping/release reads the package",
 	"install.md wget " + release + "limpet-linux-arm64.apk": "" +
 		"there is no Alpine; test/e2e/shipping/release reads the package",

@@ -225,11 +225,10 @@ func TestDoesNotStart(t *testing.T) {
 	t.Parallel()
 	m, from := newMachineAndMirror(t)
 	const elsewhere = "http://192.0.2.1:2379" // no machine has this address
-	text := m.Install(from, "--listen-client-urls "+elsewhere+" --advertise-client-urls "+elsewhere).
-		MustFail("limpet failed to start")
-	if !strings.Contains(text, "cannot listen on 192.0.2.1:2379") {
-		t.Errorf("install.sh did not say why:\n%s", text)
-	}
+	m.Install(from, "--listen-client-urls "+elsewhere).MustFail("cannot listen on 192.0.2.1:2379")
+	text := m.Install(from, onlyForRoot).MustFail("limpet failed to start")
+	checkSays(t, text, "cannot listen on 127.0.0.1:80")
+	m.checkOff("limpet")
 	m.Install(from, m.remoteClientFlags()).MustSucceed()
 	m.checkRunning("limpet", older)
 }

@@ -132,7 +132,10 @@ func TestReasonOfSystemd(t *testing.T) {
 	} {
 		m.Write(dropIn, "[Service]\n"+c.setting+"\n", 0o644)
 		checkSays(t, m.Start("install.sh", installHere).MustFail(c.reason), c.remedy)
+		m.checkOff("limpet")
+		m.Run("systemctl start limpet")
 		m.waitDoctor("limpet doctor", 2, c.reason, c.remedy)
+		m.Must("systemctl stop limpet")
 	}
 
 	m.Must("rm " + dropIn + " && " + installHere)
