@@ -57,9 +57,9 @@ func TestDecideInTurn(t *testing.T) {
 			voter: fakeVoter{votes: three, holders: []string{"a", "!", "a", "b", ""}}, refusals: 3,
 			canStop: true, hasTurn: true, said: "a b",
 		},
-		"another does not return": {voter: fakeVoter{votes: three, holders: []string{"a", ""}}, refusals: 99, said: "a"},
-		"another keeps the turn":  {voter: fakeVoter{votes: three, holders: []string{"a"}}, said: "a"},
-		"no writes":               {voter: fakeVoter{votes: three, holders: []string{"!"}}, canStop: true},
+		"another stays away":     {voter: fakeVoter{votes: three, holders: []string{"a", ""}}, refusals: 99, said: "a"},
+		"another keeps the turn": {voter: fakeVoter{votes: three, holders: []string{"a"}}, said: "a"},
+		"no writes":              {voter: fakeVoter{votes: three, holders: []string{"!"}}, canStop: true},
 		"no quorum": {
 			voter: fakeVoter{votes: withoutQuorum, holders: []string{"!"}, before: never}, canStop: true,
 		},
