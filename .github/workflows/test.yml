@@ -53,9 +53,9 @@ jobs:
       fail-fast: false
       matrix:
         part: [aged, ansible, backup, board, board-three, board-witness, broken, broken-chaos, chaos, console, disaster,
-          etcd-common, etcd-ctl, etcd-e2e, fuzz, hosts, install, k3s, kube, measurements, memory-128, memory-256,
-          memory-64, memory-keys, mutants, network, node, pairs, platforms, pods, race, release, released,
-          reproducible-32, reproducible-64, rotations, scenarios, search, side, sites, stories, unit]
+          etcd-common, etcd-ctl, etcd-e2e, etcd-move, fuzz, hosts, install, k3s, kube, measurements, memory-128,
+          memory-256, memory-64, memory-keys, mutants, network, node, pairs, platforms, pods, race, release, released,
+          reproducible-32, reproducible-64, rotations, scenarios, scripts, search, side, sites, stories, unit]
     steps:
       - *checkout
       - *node

@@ -122,7 +122,7 @@ func TestEtcdMoveIsGivenUp(t *testing.T) {
 func skipUnlessLong(t *testing.T) {
 	t.Helper()
 	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("needs E2E_LONG=1: run .ci/run full install")
+		t.Skip("needs E2E_LONG=1; .ci/full.sh has the part that runs it")
 	}
 }
 

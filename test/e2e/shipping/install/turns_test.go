@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -210,9 +209,7 @@ func TestAllAtOnceWithLogin(t *testing.T) {
 // as on Ubuntu Server.
 func TestAllAtOnceWithPackages(t *testing.T) {
 	t.Parallel()
-	if os.Getenv("E2E_LONG") == "" {
-		t.Skip("needs E2E_LONG=1: run .ci/run full install")
-	}
+	skipUnlessLong(t)
 	install, _, _, _ := packageBlocks(t)
 	n, all := newMachines(t, 3, downloadPackages(t, "--no-install-recommends", "needrestart"))
 	from := newMirror(t, n)
