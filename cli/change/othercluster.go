@@ -15,6 +15,7 @@ import (
 	"limpet/internal/site"
 	"limpet/internal/wait"
 	"limpet/server/datadir"
+	"limpet/server/offline"
 )
 
 // listTimeout is how long the backup destination may give no answer.
@@ -23,7 +24,7 @@ const listTimeout = 30 * time.Second
 // checkOtherCluster refuses a backup destination in which the cluster's name belongs to an unrelated cluster. A node
 // that was set up anew would otherwise report a healthy backup of no data, and a restore could not choose by the name.
 // Force does not skip this check, since scripts give it for restarts.
-func (c *Change) checkOtherCluster(ctx context.Context, _ Options) error {
+func (c *Change) checkOtherCluster(ctx context.Context, o Options) error {
 	dir := c.next.DataDir
 	if hasMember(c.old.DataDir) && !hasMember(dir) { // the data is about to move
 		dir = c.old.DataDir
@@ -35,8 +36,12 @@ func (c *Change) checkOtherCluster(ctx context.Context, _ Options) error {
 
 	lines, err := c.linesOfName(ctx)
 	if err != nil {
-		c.warn("could not check whether the backup destination has another cluster named %s: %v",
+		err = fmt.Errorf("could not check whether the backup destination has another cluster named %s: %w",
 			c.next.ClusterName, err)
+		if o.DryRun && !id.InCluster() { // user data relies on this answer before it starts an empty cluster
+			return err
+		}
+		c.warn("%v", err)
 		return nil
 	}
 
@@ -44,7 +49,28 @@ func (c *Change) checkOtherCluster(ctx context.Context, _ Options) error {
 	if len(lines) == 0 || slices.ContainsFunc(lines, func(l *backup.Line) bool { return isRelated(id, l) }) {
 		return nil
 	}
+	if !id.InCluster() && c.joinsClusterOf(ctx, lines) {
+		return nil
+	}
 	return c.otherClusterError(id, lines)
+}
+
+// joinsClusterOf reports whether the cluster of one of the lines runs, and has the new member's token. A node that
+// replaces another one has the settings of a founder, but joins that cluster.
+func (c *Change) joinsClusterOf(ctx context.Context, lines []*backup.Line) bool {
+	next := c.next
+	if c.token != "" {
+		next.Token, next.TokenFile = c.token, ""
+	}
+	if next.BootstrapExpect <= 1 || next.Token+next.TokenFile == "" {
+		return false
+	}
+
+	sight, _ := offline.Look(ctx, next, "") // after an error, it has found nothing
+	return slices.ContainsFunc(lines, func(l *backup.Line) bool {
+		isOfLine := func(found site.Cluster) bool { return found.ID == site.ID(clusterOf(l.Cluster())) }
+		return slices.ContainsFunc(sight.Others, isOfLine)
+	})
 }
 
 // beginsNamedBackup reports whether the member may begin to upload under a name that is new in its destination.
@@ -114,7 +140,8 @@ func (c *Change) otherClusterError(id datadir.Identity, lines []*backup.Line) er
 
 	joinAdvice := ""
 	if !id.InCluster() {
-		joinAdvice = "If that cluster still runs, join it with the command of limpet member add-node.\n"
+		joinAdvice = "If that cluster still runs, do not restore it: " +
+			"join it with the command of limpet member add-node.\n"
 	}
 
 	var folders []string
