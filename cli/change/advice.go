@@ -197,6 +197,9 @@ func (c installation) printNextBoard(r *report.Report, token string) {
 	for _, step := range c.JoinSteps() {
 		c.info("%s", step)
 	}
+	if c.old.NotifyURLFile != "" && installer("TERMINAL") == "" {
+		c.info("On the next node, first set LIMPET_NOTIFY_URL to the content of this node's %s.", c.old.NotifyURLFile)
+	}
 	if installer("TERMINAL") != "" {
 		c.info("Run this command on the next node. It contains the cluster's token: keep it secret.")
 	} else {

@@ -145,7 +145,7 @@ func (c *Config) Flags() Flags {
 		onClients.flag("ui-address", &c.UIAddress, Public|ListenURLs|Common,
 			"separate port for the console, such as :2384, with TLS and a login (see limpet console); "+
 				"http://HOST:PORT disables TLS").ownAccess(onlyOpens),
-		onClients.flag("ui-writable", &c.UIWritable, Public,
+		onClients.flag("ui-writable", &c.UIWritable, Public|NotCarried,
 			"let the console change keys even if other machines can reach it and authentication is off").
 			ownAccess(onlyOpens),
 		onClients.flag("ui-hosts", &c.UIHosts, Private|NotCarried,
@@ -158,7 +158,7 @@ func (c *Config) Flags() Flags {
 			"log reads that take longer than this; 0 disables the warning"),
 		onLogging.flag("warning-unary-request-duration", &c.SlowRequest, Private,
 			"log any request that takes longer than this; 0 disables the warning"),
-		onLogging.flag("enable-pprof", &c.Pprof, Private,
+		onLogging.flag("enable-pprof", &c.Pprof, Private|NotCarried,
 			"serve Go's profiles under /debug/pprof/").ownAccess(onlyOpens),
 
 		onTLS.flag("cert-file", &c.ClientTLS.Cert, Private|OfCluster|KeyFile,
