@@ -34,6 +34,8 @@ var remediesOfOneMachine = map[string][]scriptRemedy{
 		{"Free the port", "systemd-run --unit other -p Type=notify /root/here/limpet server --data-dir /root/other",
 			installHere, "«INSTALL_LIMPET_SKIP_START.*» AGAIN\nAGAIN " + otherPorts + " --dry-run\n" +
 				"systemctl stop other\nAGAIN\n" + uninstallAll},
+		{"does not answer in the data directory", installHere + "\nrm /var/lib/limpet/admin.sock", installHere,
+			"«INSTALL_LIMPET_FORCE_RESTART=true» AGAIN\nAGAIN | grep 'no change:'\n" + uninstallAll},
 		{"another user has the ID", "", installHere + " --user-id 1", "«limpet doctor» | grep service"},
 		{"run limpet doctor as root", "systemctl stop limpet && chown root /var/lib/limpet/*.json",
 			installHere, "«limpet doctor» | grep chown\n" + uninstallAll},
