@@ -76,7 +76,7 @@ func TestGuides(t *testing.T) {
 			"monitoring.md", "restore.md", "theft.md", "security.md", "one-server.md", "reference.md",
 			"small-etcd.md",
 			"places.md",
-			"etcd-move.md",
+			"etcd-move.md", "ansible.md",
 		}
 		if doc := filepath.Base(path); !slices.Contains(known, doc) && len(blockTexts(t, doc)) > 0 {
 			t.Errorf("%s has blocks for installed machines, which no test runs: %q", doc, blockTexts(t, doc))

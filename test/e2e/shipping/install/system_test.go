@@ -80,6 +80,7 @@ func TestWithoutUserNamespaces(t *testing.T) {
 	// The test's shell has all capabilities, so it gets the unit from before a change of the kernel.
 	const reason, remedy = "Failed to set up user namespacing", "run install.sh again"
 	checkSays(t, m.Start("install.sh", installHere).MustFail(reason), remedy)
+	m.Must("systemctl start --no-block limpet") // the failed installation has stopped it
 	m.waitDoctor("limpet doctor", 2, "[service-failed]", reason, remedy)
 
 	m.Must(withoutSetfcap + installHere + " && etcdctl put a 1")

@@ -76,7 +76,7 @@ func TestWitness(t *testing.T) {
 	}
 	a.Write("/root/here/token", token, 0o600)
 	const join = "sh install.sh --bootstrap-expect 2 --expect-witness " +
-		"--listen-client-urls https://127.0.0.1:2379 --auto-tls --client-cert-auth\n"
+		"--listen-client-urls https://127.0.0.1:2379 --ui-address http://127.0.0.1:2384 --auto-tls --client-cert-auth\n"
 	checkSays(t, a.runGuideText(from, boards), "LIMPET_TOKEN=TOKEN "+join, invite, install)
 	b.runGuideText(from, join, tokenOption)
 	a.waitMembers(2)
