@@ -32,7 +32,8 @@ var remediesOfOneMachine = map[string][]scriptRemedy{
 		{"Keep these directories on a disk", "mkdir /etc/limpet && mount -t tmpfs -o size=1m none /etc/limpet",
 			installHere + " --dry-run", "«INSTALL_LIMPET_FORCE_MEMORY=true» AGAIN\numount /etc/limpet\nAGAIN"},
 		{"Free the port", "systemd-run --unit other -p Type=notify /root/here/limpet server --data-dir /root/other",
-			installHere, "«INSTALL_LIMPET_SKIP_START.*» AGAIN\nAGAIN " + otherPorts + " --dry-run\n" +
+			installHere, "«INSTALL_LIMPET_SKIP_START.*» AGAIN\nAGAIN --dry-run --gossip-address :3382 " +
+				"--listen-client-urls https://127.0.0.1:3379 --listen-peer-urls https://127.0.0.1:3380\n" +
 				"systemctl stop other\nAGAIN\n" + uninstallAll},
 		{"does not answer in the data directory", installHere + "\nrm /var/lib/limpet/admin.sock", installHere,
 			"«INSTALL_LIMPET_FORCE_RESTART=true» AGAIN\nAGAIN | grep 'no change:'\n" + uninstallAll},
@@ -71,7 +72,8 @@ var remediesOfOneMachine = map[string][]scriptRemedy{
 			"/root/here/«limpet backup verify» --place " + backupFolder + " --recovery-key-file /root/key"},
 		{"needs a file name; pass the key", "", restoreHere + " --recovery-key-file -",
 			`«LIMPET_RECOVERY_KEY»="$(grep AGE- /root/key)" ` + restoreHere + "\nlimpet get a | grep kept"},
-		{"the restore failed", uninstallAll + "\nmv /root/key /root/away",
+		{"the restore failed", uninstallAll + "\nmv /root/key /root/away\n" +
+			"rm -r $(ls -dt " + backupFolder + "/cluster-* | head -n 1)", // that of the restored cluster
 			restoreHere + " --recovery-key-file /root/key", "mv /root/away /root/key\nAGAIN\nlimpet get a | grep kept"},
 		{"; see install.sh --help", "", installHere + " --witness", "sh /root/here/«install.sh --help» | grep witness"},
 		{"See install.sh --help", "", installHere + " --none", "sh /root/here/«install.sh --help» | grep flags"},
@@ -123,7 +125,7 @@ const joinSecond = tokenOption + " " + installHere + ` --name gone --join "$(cat
 
 var remediesWithK3s = []scriptRemedy{
 	{"--k3s starts the service", "", "INSTALL_LIMPET_SKIP_START=true " + installHere + " --k3s",
-		"INSTALL_LIMPET_SKIP_START=true " + installHere + "\n«limpet k3s setup»\n" + uninstallAll},
+		"INSTALL_LIMPET_SKIP_START=true " + installHere + "\n«limpet k3s setup» --yes\n" + uninstallAll},
 	{"but k3s was not set up", "rm -rf /etc/rancher && mkdir /etc/rancher && mount -o bind,ro /srv /etc/rancher",
 		installHere + " --k3s", "! systemctl is-enabled limpet\numount /etc/rancher\n«sudo limpet k3s setup» --yes\n" +
 			"systemctl is-enabled limpet && systemctl is-active limpet"},
