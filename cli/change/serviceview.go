@@ -62,7 +62,8 @@ func (v serviceView) addBinds(list string) {
 	for bind := range strings.FieldsSeq(strings.ReplaceAll(list, `"`, "")) {
 		bind, isOptional := strings.CutPrefix(bind, "-")
 		parts := strings.Split(bind, ":")
-		if len(parts) > 1 && (!isOptional || exists(parts[0])) {
+		isSkipped := isOptional && !exists(parts[0])
+		if len(parts) > 1 && !isSkipped {
 			v.binds[filepath.Clean(parts[1])] = parts[0]
 		}
 	}
@@ -90,7 +91,9 @@ func (v serviceView) source(path string) string {
 // credential is source for the credential with this ID.
 func (v serviceView) credential(id string) string {
 	source := v.credentials[id]
-	if info, err := os.Stat(source); filepath.IsAbs(source) && (err != nil || info.Mode().IsRegular()) {
+	info, err := os.Stat(source)
+	isFileOrMissing := err != nil || info.Mode().IsRegular()
+	if filepath.IsAbs(source) && isFileOrMissing {
 		return source
 	}
 

@@ -77,7 +77,8 @@ func (v *Voter) Before(ctx context.Context) (names []string) {
 
 	for _, m := range r.Members {
 		isUpgraded := m.Answers && m.Version != r.Members[own].Version
-		if (m.Role == "leader" || m.Role == "voter") && m.ID < r.Member && !isUpgraded {
+		votes := m.Role == "leader" || m.Role == "voter"
+		if votes && m.ID < r.Member && !isUpgraded {
 			names = append(names, m.Name)
 		}
 	}

@@ -98,7 +98,8 @@ func checkReplaceable(file string, content []byte, force bool) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Mode().IsRegular() && info.Size() == int64(len(content)) {
 		had, err := os.ReadFile(file)
-		force = force || err == nil && bytes.Equal(had, content)
+		isSame := err == nil && bytes.Equal(had, content)
+		force = force || isSame
 	}
 	return CheckWritable(file, force)
 }
