@@ -109,6 +109,7 @@ func TestToolWritesWitnessSettings(t *testing.T) {
 		{"sort -r -o witness.env witness.env && echo '# by a tool' >>witness.env", doesNothing},
 		{`echo 'LIMPET_WITNESS_NAME="judge"' >>witness.env`, restarts},
 		{invite + "127.0.0.2 >invite", restarts},
+		{"mount -t tmpfs hidden /proc/$(systemctl show limpet-witness -p MainPID --value)", restarts},
 	})
 	checkSays(t, m.Must("limpet witness status -o json"), `"judge"`)
 }
