@@ -2,7 +2,9 @@ package change
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -29,7 +31,8 @@ func (c *Change) checkOtherCluster(ctx context.Context, o Options) error {
 	if hasMember(c.old.DataDir) && !hasMember(dir) { // the data is about to move
 		dir = c.old.DataDir
 	}
-	id, _ := datadir.ReadIdentity(dir) // a new member has none
+	id, err := datadir.ReadIdentity(dir)
+	isNew := errors.Is(err, os.ErrNotExist) || (err == nil && !id.InCluster())
 	if !c.beginsNamedBackup(id) {
 		return nil
 	}
@@ -38,7 +41,7 @@ func (c *Change) checkOtherCluster(ctx context.Context, o Options) error {
 	if err != nil {
 		err = fmt.Errorf("could not check whether the backup destination has another cluster named %s: %w",
 			c.next.ClusterName, err)
-		if o.DryRun && !id.InCluster() { // user data relies on this answer before it starts an empty cluster
+		if isNew && isOwnersTrial(o) { // user data relies on this answer before it starts an empty cluster
 			return err
 		}
 		c.warn("%v", err)
@@ -53,6 +56,13 @@ func (c *Change) checkOtherCluster(ctx context.Context, o Options) error {
 		return nil
 	}
 	return c.otherClusterError(id, lines)
+}
+
+// isOwnersTrial reports whether the owner has asked for a dry run on the node itself. install.sh also makes one of its
+// own before a restart, and an image is built on another machine.
+func isOwnersTrial(o Options) bool {
+	isScriptsOwn := o.ByInstaller && installer("DRY_RUN") == ""
+	return o.DryRun && !isScriptsOwn && installer("IMAGE") == ""
 }
 
 // joinsClusterOf reports whether the cluster of one of the lines runs, and has the new member's token. A node that

@@ -90,6 +90,12 @@ func TestDryRunOfANewNodeFailsIfTheDestinationCannotBeRead(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
 
-	card.WantRefusal("config set --file CONFIG --dry-run --force --backup s3://sites --s3-endpoint "+denied.URL,
-		"could not check whether the backup destination has another cluster named berlin")
+	const refusal = "could not check whether the backup destination has another cluster named berlin"
+	line := "config set --file CONFIG --dry-run --force --backup s3://sites --s3-endpoint " + denied.URL
+	card.WantRefusal(line, refusal)
+
+	t.Setenv("INSTALL_LIMPET_STARTS", "true")
+	clitest.WantTexts(t, card.MustRun(line), refusal) // the script's check before a restart only warns
+	t.Setenv("INSTALL_LIMPET_DRY_RUN", "true")
+	card.WantRefusal(line, refusal)
 }
