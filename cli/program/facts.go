@@ -26,6 +26,7 @@ func AddFacts(app *cli.App, more map[string]Fact) {
 
 		// install.sh refuses a program with another number.
 		"installer":       func(*cli.Context, string, []string) (any, error) { return 1, nil },
+		"turns":           func(*cli.Context, string, []string) (any, error) { return true, nil },
 		"new-witness-dir": isNewWitnessDir,
 		"start-failure": func(c *cli.Context, _ string, _ []string) (any, error) {
 			journal, err := io.ReadAll(c.App.Reader)

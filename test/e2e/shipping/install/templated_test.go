@@ -134,6 +134,20 @@ func TestToolReplacesProgram(t *testing.T) {
 	m.checkEdits("limpet", []edit{{"install /root/here/limpet /usr/local/bin", doesNothing}})
 }
 
+// TestToolPinsTheLastRelease runs this install.sh with the program of the last release.
+func TestToolPinsTheLastRelease(t *testing.T) {
+	skipUnlessLong(t)
+	t.Parallel()
+	m := newPlainBoards(t, 1)[0]
+	m.copyRelease(releases.Last())
+	m.Must("cp /root/here/install.sh /root/old")
+
+	const pinned = "sh /root/old/install.sh"
+	m.checkEffect("limpet", pinned, restarts)
+	m.checkEffect("limpet", pinned, doesNothing)
+	m.checkEffect("limpet", pinned+" --max-txn-ops 200", restarts)
+}
+
 func TestK3sTwice(t *testing.T) {
 	skipUnlessLong(t)
 	t.Parallel()
