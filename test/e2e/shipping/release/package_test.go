@@ -61,7 +61,8 @@ func TestPackages(t *testing.T) {
 				names = append(names, strings.TrimSuffix(strings.TrimPrefix(strings.Fields(line)[5], "."), "/"))
 			}
 			checkFiles(t, a.file()+".deb", names, "/usr/lib/systemd/system/limpet.service", "/usr/share/doc/limpet/copyright")
-			if got := commandOutput(t, "", "dpkg-deb", "--info", file+".deb", "conffiles"); got != "/etc/limpet/config.yaml" {
+			const conffiles = "/etc/limpet/config.yaml\n/etc/needrestart/conf.d/limpet.conf"
+			if got := commandOutput(t, "", "dpkg-deb", "--info", file+".deb", "conffiles"); got != conffiles {
 				t.Errorf("conffiles: got %q", got)
 			}
 			unpacked := t.TempDir()
