@@ -32,7 +32,8 @@ func (c *Change) checkOtherCluster(ctx context.Context, o Options) error {
 		dir = c.old.DataDir
 	}
 	id, err := datadir.ReadIdentity(dir)
-	isNew := errors.Is(err, os.ErrNotExist) || (err == nil && !id.InCluster())
+	isWaiting := err == nil && !id.InCluster()
+	isNew := isWaiting || errors.Is(err, os.ErrNotExist)
 	if !c.beginsNamedBackup(id) {
 		return nil
 	}
