@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,8 @@ type config struct {
 	stallDuration time.Duration
 	revisions     int
 	keys          int
-	caps          []int // in MiB, ascending; nil means that each row has its own list
+	caps          []int          // in MiB, ascending; nil means that each row has its own list
+	calls         *regexp.Regexp // selects the calls of the row calls by their names
 	quick         bool
 	write         bool
 	render        bool
@@ -60,7 +62,7 @@ var wholeRowFlags = []string{"write", "rows", "out", "bin", "work", "logs", "rou
 
 // parseFlags reads the command line. -quick changes only defaults: a flag that is given keeps its value.
 func parseFlags(args []string) (config, error) {
-	c := config{idleSetups: idleSetupNames()}
+	c := config{idleSetups: idleSetupNames(), calls: regexp.MustCompile("")}
 	f := c.flagSet()
 	rows := f.String("rows", "", "comma-separated `rows` to run, of "+rowNames()+" (default all)")
 	if err := f.Parse(args); err != nil {
@@ -109,6 +111,10 @@ func (c *config) flagSet() *flag.FlagSet {
 	f.IntVar(&c.revisions, "revisions", million, "revisions of the restart row")
 	f.IntVar(&c.keys, "keys", million, "keys of the rows get1m, restore and cap1m")
 	f.Func("caps", "comma-separated `caps` in MiB that the rows cap1m and captrace try", c.setCaps)
+	f.Func("calls", "the row calls measures only those whose names match this `regexp`", func(text string) (err error) {
+		c.calls, err = regexp.Compile(text)
+		return err
+	})
 	f.BoolVar(&c.quick, "quick", false,
 		"a short trial: 1 round, windows of 1s, 20s idle, a stall of 15s, 50 000 revisions and keys, "+
 			"a tenth of the data on cards, an image pull of 10s, 30s on a poor network")

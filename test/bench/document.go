@@ -152,6 +152,11 @@ One real kube-apiserver writes about 130 small objects a second, so few of them 
 the members. [README.md](README.md#a-large-cluster) has the method.
 `
 
+const callsNote = `
+The CPU time of the servers for each call and option of the APIs, at a usual size of the input and at ten times that.
+[README.md](README.md#each-call) has the method, and [Slow calls](#slow-calls) the causes of the highest figures.
+`
+
 const restoreNote = `limpet restores its continuous backup from a folder.
 litestream restores its backup of a database of kine with the same keys, whose 64 different values have 256 bytes.
 `
@@ -259,6 +264,9 @@ func generatedFiles(runs ...savedRun) map[string]string {
 	d.addWithRelease("failover", "What clients notice of a failover", failoverNote, "Further costs")
 	d.addWithRelease("wait", "Round trips and syncs", waitNote, "Syncs and further costs")
 	d.addWithRelease("large", "A large cluster", largeNote, "Further costs")
+	if d.rec.hasFigures(callsRow()) {
+		d.add("## Each call", callsNote+limits["calls"], callTable(d.rec))
+	}
 	d.add("## Restore", restoreNote+limits["restore"], restoreRow().tables(d.rec))
 	for _, r := range d.group("series") {
 		d.addSeries(r)

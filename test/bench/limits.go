@@ -15,6 +15,7 @@ var limits = map[string]string{
 	"restart": "The index of the keys is rebuilt from SQLite.",
 	"join":    "Both sides hash the database, and the receiver checks all its pages and rows, which etcd does not.",
 	"size":    "The binary contains SQLite, gRPC, etcdctl and an S3 client.",
+	"calls":   "A row that is in neither the tail nor the row cache costs a search in SQLite, and often a system call.",
 
 	"put4k":    "A value is written to raft's log and to the database.",
 	"put16k":   "The cost is that of moving bytes: from the socket, to raft's log, and to the database.",

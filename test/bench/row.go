@@ -83,7 +83,7 @@ func allRows() []*row {
 	return slices.Concat([]*row{idleRow()}, kubeRows(), cardRows(), singleRows(), threeMemberRows(),
 		startRows(), syncRows(), pullRows(), []*row{cardCatchUpRow()},
 		networkRows(), linkRows(), failoverRows(), waitRows(),
-		[]*row{largeRow(), restoreRow()}, seriesRows())
+		[]*row{largeRow(), restoreRow(), callsRow()}, seriesRows())
 }
 
 // singleRows returns the rows with one member, without the series.

@@ -108,7 +108,7 @@ func TestEveryRowButIdleIsInOneGroup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const ownTables = 3 // idle, large and restore
+	const ownTables = 4 // idle, large, restore and calls
 	others := ownTables + len(seriesRows()) + len(cardRows()) + len(kubeRows()) + len(syncRows()) + len(pullRows())
 	others += len(networkRows()) + len(linkRows()) + len(failoverRows()) + len(waitRows())
 	others += len(startRows()) + 1 // and cardsmall
