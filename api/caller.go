@@ -233,7 +233,7 @@ func readGuarded[Resp any](
 // checkLeaseKeys returns an error unless the caller may do something with all keys of a lease. may checks
 // that.
 func (s callers) checkLeaseKeys(
-	ctx context.Context, lease int64, may func(*auth.Rules, auth.Caller, []string) error,
+	ctx context.Context, lease int64, may func(*auth.Rules, auth.Caller, int64, auth.LeaseKeys) error,
 ) error {
 	rules := s.rules()
 	if !rules.Enabled() {
@@ -246,12 +246,10 @@ func (s callers) checkLeaseKeys(
 	if err != nil || rules.Admin(c) == nil {
 		return wireError(err)
 	}
-	for keys := range s.cfg.Store.LeaseKeyPieces(lease) {
-		if err := may(rules, c, keys); err != nil {
-			return wireError(err)
-		}
+	if err := may(rules, c, lease, s.cfg.Store.FirstLeaseKey); err != nil {
+		return wireError(err)
 	}
-	// Untested: a client cannot time a change of the rules to fall within the loop above.
+	// Untested: a client cannot time a change of the rules to fall within the check above.
 	if rules.Revision() != s.rules().Revision() {
 		return wireError(auth.ErrOldRevision)
 	}

@@ -24,6 +24,15 @@ func (s *Store) LeaseKeyPieces(lease int64) iter.Seq[[]string] {
 	}
 }
 
+// FirstLeaseKey returns the first key of a lease that is not below from.
+func (s *Store) FirstLeaseKey(lease int64, from string) (key string, ok bool) {
+	keys := s.mem.firstLeaseKeys(lease, from, 1)
+	if len(keys) == 0 {
+		return "", false
+	}
+	return keys[0], true
+}
+
 // LeaseHasKeys reports whether any key is attached to a lease.
 func (s *Store) LeaseHasKeys(lease int64) bool { return len(s.mem.firstLeaseKeys(lease, "", 1)) > 0 }
 

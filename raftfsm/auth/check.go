@@ -15,8 +15,8 @@ type Caller struct {
 	Revision uint64 // of the rules at that time, or the one in the user's JWT
 }
 
-// LeaseKeys returns the keys that are attached to a lease.
-type LeaseKeys func(lease int64) []string
+// LeaseKeys returns the first key that is attached to a lease and is not below from.
+type LeaseKeys func(lease int64, from string) (key string, ok bool)
 
 // Known returns an error if authentication is enabled and the request has no user.
 func (r *Rules) Known(c Caller) error {
@@ -44,7 +44,7 @@ func (r *Rules) Admin(c Caller) error {
 // Read returns an error unless the caller may read the keys from key up to end. If end is empty, that is only
 // key.
 func (r *Rules) Read(c Caller, key, end []byte) error {
-	return r.check(c, key, end, func(g *grants) spans { return g.read })
+	return r.check(c, key, end, (*grants).readable)
 }
 
 // Readable returns the ranges of keys that the caller may read, sorted. Each has the first key and the key after the
@@ -67,7 +67,7 @@ func (r *Rules) Readable(c Caller) (ranges [][2]string) {
 
 // Write is like Read, for changing keys.
 func (r *Rules) Write(c Caller, key, end []byte) error {
-	return r.check(c, key, end, func(g *grants) spans { return g.write })
+	return r.check(c, key, end, (*grants).writable)
 }
 
 func (r *Rules) check(c Caller, key, end []byte, of func(*grants) spans) error {
@@ -91,7 +91,7 @@ func (r *Rules) check(c Caller, key, end []byte, of func(*grants) spans) error {
 func (r *Rules) Put(c Caller, q *pb.PutRequest, keys LeaseKeys) error {
 	err := r.Write(c, q.Key, nil)
 	if err == nil && q.Lease != 0 {
-		err = r.Lease(c, keys(q.Lease))
+		err = r.Lease(c, q.Lease, keys)
 	}
 	if err == nil && q.PrevKv {
 		err = r.Read(c, q.Key, nil)
@@ -109,23 +109,30 @@ func (r *Rules) Delete(c Caller, q *pb.DeleteRangeRequest) error {
 }
 
 // Lease returns an error unless the caller may write all keys of a lease.
-func (r *Rules) Lease(c Caller, keys []string) error {
-	return r.checkKeys(keys, c, r.Write)
+func (r *Rules) Lease(c Caller, lease int64, keys LeaseKeys) error {
+	return r.checkKeys(c, lease, keys, (*grants).writable)
 }
 
 // ReadLease returns an error unless the caller may read all keys of a lease.
-func (r *Rules) ReadLease(c Caller, keys []string) error {
-	return r.checkKeys(keys, c, r.Read)
+func (r *Rules) ReadLease(c Caller, lease int64, keys LeaseKeys) error {
+	return r.checkKeys(c, lease, keys, (*grants).readable)
 }
 
-func (r *Rules) checkKeys(keys []string, c Caller, may func(c Caller, key, end []byte) error) error {
+// checkKeys looks at one key of the lease in each permitted span, so its time does not depend on the number of keys.
+func (r *Rules) checkKeys(c Caller, lease int64, keys LeaseKeys, of func(*grants) spans) error {
 	if r.Admin(c) == nil { // also if authentication is disabled
 		return nil
 	}
-	for _, k := range keys {
-		if err := may(c, []byte(k), nil); err != nil {
+
+	for key, ok := keys(lease, ""); ok; {
+		if err := r.check(c, []byte(key), nil, of); err != nil {
 			return err
 		}
+		permitted, _ := of(r.userGrants(c.User)).lastFrom(key)
+		if permitted.open {
+			break
+		}
+		key, ok = keys(lease, max(permitted.end, key+"\x00"))
 	}
 	return nil
 }
@@ -167,6 +174,9 @@ func (r *Rules) checkOp(c Caller, op *pb.RequestOp, keys LeaseKeys) error {
 
 // grants has the keys that the roles of a user permit to read and to write.
 type grants struct{ read, write spans }
+
+func (g *grants) readable() spans { return g.read }
+func (g *grants) writable() spans { return g.write }
 
 // spans are sorted, and neither overlap nor touch each other.
 type spans []span
@@ -233,17 +243,25 @@ func (s spans) merge() spans {
 	return out
 }
 
-// cover reports whether s has all keys from key up to end.
-func (s spans) cover(key, end []byte) bool {
-	want := newSpan(key, end)
-	i, found := slices.BinarySearchFunc(s, want.key, func(sp span, key string) int { return cmp.Compare(sp.key, key) })
+// lastFrom returns the last span that does not begin after key.
+func (s spans) lastFrom(key string) (_ span, ok bool) {
+	i, found := slices.BinarySearchFunc(s, key, func(sp span, key string) int { return cmp.Compare(sp.key, key) })
 	if !found {
 		i--
 	}
 	if i < 0 {
+		return span{}, false
+	}
+	return s[i], true
+}
+
+// cover reports whether s has all keys from key up to end.
+func (s spans) cover(key, end []byte) bool {
+	want := newSpan(key, end)
+	has, ok := s.lastFrom(want.key)
+	if !ok {
 		return false
 	}
-	has := s[i]
 	// A range whose end is below its key is empty. As in etcd, the caller still needs its first key.
 	return has.open || !want.open && want.key < has.end && want.end <= has.end
 }

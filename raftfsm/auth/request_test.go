@@ -2,6 +2,8 @@ package auth
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -18,7 +20,7 @@ func TestEachPartOfARequestIsChecked(t *testing.T) {
 		"put with prev_kv": func(last, _ []byte) error {
 			return r.Put(u, &pb.PutRequest{Key: last, PrevKv: true}, nil)
 		},
-		"keys of a lease": func(last, _ []byte) error { return r.ReadLease(u, []string{"a", string(last)}) },
+		"keys of a lease": func(last, _ []byte) error { return r.ReadLease(u, 1, leaseOf("a", string(last))) },
 		"delete with prev_kv": func(_, end []byte) error {
 			return r.Delete(u, &pb.DeleteRangeRequest{Key: a, RangeEnd: end, PrevKv: true})
 		},
@@ -52,5 +54,37 @@ func TestV2EnableRaisesRevisionIfRootGetsItsRole(t *testing.T) {
 	r := changeRules(t, NewRules(), &pb.AuthUserAddRequest{Name: Root}, &pb.AuthRoleAddRequest{Name: Guest})
 	if got := changeRules(t, r, &V2Change{Enabled: &on}).Revision(); got <= r.Revision() {
 		t.Errorf("got revision %d after %d", got, r.Revision())
+	}
+}
+
+// leaseOf returns the LeaseKeys of a lease with keys in ascending order.
+func leaseOf(keys ...string) LeaseKeys {
+	return func(_ int64, from string) (string, bool) {
+		i, _ := slices.BinarySearch(keys, from)
+		if i == len(keys) {
+			return "", false
+		}
+		return keys[i], true
+	}
+}
+
+// TestALeaseNeedsOneLookForEachSpan has a user who may use the keys from a up to b, the key c, and those from e on.
+func TestALeaseNeedsOneLookForEachSpan(t *testing.T) {
+	r := rulesWithPermissions(t, perm("a", "b"), perm("c", ""), perm("e", "\x00"))
+	u := Caller{"u", r.Revision()}
+	permitted := []string{"c"}
+	for i := range 1000 {
+		permitted = append(permitted, fmt.Sprint("a", i), fmt.Sprint("e", i))
+	}
+
+	for other, want := range map[string]error{"a": nil, "0": ErrDenied, "b": ErrDenied, "c\x00": ErrDenied, "z": nil} {
+		keys, looks := leaseOf(slices.Sorted(slices.Values(append(permitted, other)))...), 0
+		err := r.ReadLease(u, 1, func(lease int64, from string) (string, bool) {
+			looks++
+			return keys(lease, from)
+		})
+		if !errors.Is(err, want) || looks > 3 {
+			t.Errorf("with the key %q: got %v after %d looks, want %v after 3 at most", other, err, looks, want)
+		}
 	}
 }

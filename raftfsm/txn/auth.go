@@ -26,7 +26,7 @@ func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store
 	if !rules.Enabled() {
 		return nil
 	}
-	keys := func(lease int64) []string { return refusedLeaseKeys(rules, c, store, lease) }
+	keys := store.FirstLeaseKey
 	switch q := cmd.(type) {
 	case *pb.PutRequest:
 		return rules.Put(c, q, keys)
@@ -35,26 +35,12 @@ func Permit(rules *auth.Rules, c auth.Caller, cmd Command, store *sqlstore.Store
 	case *pb.TxnRequest:
 		return rules.Txn(c, q, keys)
 	case *pb.LeaseRevokeRequest:
-		return rules.Lease(c, keys(q.ID))
+		return rules.Lease(c, q.ID, keys)
 	case *v2tree.Request:
 		return rules.V2(c, q.Key(), q.Recursive, true)
 	}
 	if rowOf(cmd).needsRoot {
 		return rules.Admin(c)
-	}
-	return nil
-}
-
-// refusedLeaseKeys returns some keys of a lease for which Rules.Lease gives the same result as for all: none if the
-// caller may write all of them.
-func refusedLeaseKeys(rules *auth.Rules, c auth.Caller, store *sqlstore.Store, lease int64) []string {
-	if rules.Admin(c) == nil {
-		return nil
-	}
-	for keys := range store.LeaseKeyPieces(lease) {
-		if rules.Lease(c, keys) != nil {
-			return keys
-		}
 	}
 	return nil
 }
