@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 )
 
 // Kinds of records for rules.
@@ -39,16 +39,21 @@ func (r *Rules) Records(before *Rules) []Record {
 // changed compares two maps whose values are immutable.
 func changed[T any](kind string, before, after map[string]*T) []Record {
 	var out []Record
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		if v := after[name]; before[name] != v {
+	for name, v := range after {
+		if before[name] != v {
 			out = append(out, Record{kind, name, encode(v)})
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(before)) {
+	byName := func(a, b Record) int { return strings.Compare(a.Name, b.Name) }
+	slices.SortFunc(out, byName)
+
+	kept := len(out)
+	for name := range before {
 		if after[name] == nil {
 			out = append(out, Record{Kind: kind, Name: name})
 		}
 	}
+	slices.SortFunc(out[kept:], byName)
 	return out
 }
 
