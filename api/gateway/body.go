@@ -1,9 +1,7 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -46,16 +44,33 @@ func (m *jsonMarshaler) Marshal(v any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	var plain bytes.Buffer
-	plain.Grow(len(data) + 1)
-	if err := json.Compact(&plain, data); err != nil {
-		return nil, err
-	}
+	data = removeSpaces(data)
 	switch v.(type) {
 	case map[string]any, map[string]proto.Message: // a result or the error of a stream
-		plain.WriteByte('\n')
+		data = append(data, '\n')
 	}
-	return plain.Bytes(), nil
+	return data, nil
+}
+
+// removeSpaces removes the spaces between the tokens of valid JSON, in place. json.Compact also validates, and would
+// take as long as the encoding.
+func removeSpaces(data []byte) []byte {
+	n, inString, isEscaped := 0, false, false
+	for _, c := range data {
+		switch {
+		case isEscaped:
+			isEscaped = false
+		case c == '\\':
+			isEscaped = true
+		case c == '"':
+			inString = !inString
+		case c == ' ' && !inString:
+			continue
+		}
+		data[n] = c
+		n++
+	}
+	return data[:n]
 }
 
 // Delimiter implements runtime.Delimited. It is empty, because Marshal ends each message of a stream with a newline. A

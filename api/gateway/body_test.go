@@ -1,6 +1,9 @@
 package gateway
 
 import (
+	"bytes"
+	"encoding/json"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -20,4 +23,17 @@ func TestJSONHasNoSpaces(t *testing.T) {
 			t.Errorf("got %s, %v; want %s", got, err, row.want)
 		}
 	}
+}
+
+func FuzzRemoveSpaces(f *testing.F) {
+	f.Add(`{"a, ": "b\\", "c": ["\" ", 1, "\\\" x"]}`)
+	f.Fuzz(func(t *testing.T, text string) {
+		var want bytes.Buffer
+		if strings.ContainsAny(text, "\t\r\n") || json.Compact(&want, []byte(text)) != nil {
+			return
+		}
+		if got := removeSpaces([]byte(text)); string(got) != want.String() {
+			t.Errorf("got %s, want %s", got, &want)
+		}
+	})
 }
