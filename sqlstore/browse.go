@@ -84,8 +84,8 @@ func (s *Store) valueSize(id ID) (size int64, err error) {
 		return c.Size, nil
 	}
 	err = s.readers.read(func(r *reader) error {
-		return r.getSize.query(func(cols []column) error {
-			size = cols[headCols].Int
+		return r.lookUpSizes.scan(func(cols []column) error {
+			size = cols[numberCols].Int
 			return errStop
 		}, int64(id))
 	})

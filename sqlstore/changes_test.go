@@ -103,12 +103,13 @@ func TestChanges(t *testing.T) {
 // first.
 func TestChangesOvertaken(t *testing.T) {
 	s := newStore(t, Config{TailBytes: -1})
-	for i := range 10 {
+	const changes = 2 * firstPieceRows
+	for i := range changes {
 		put(s, "a", fmt.Sprint(i))
 	}
 	flush(t, s)
 	n := 0
-	_, err := s.View().Changes(ChangesOptions{Span: Span{Key: "a", Single: true}, Limit: 10}, func(*Change) error {
+	_, err := s.View().Changes(ChangesOptions{Span: Span{Key: "a", Single: true}, Limit: changes}, func(*Change) error {
 		if n++; n == 1 {
 			compact(t, s, s.Rev())
 			waitCompacted(t, s)

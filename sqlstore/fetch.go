@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"limpet/sqlstore/sqlite"
 )
 
 // rowRequest is a row that must be read from disk, and its position in the result.
@@ -16,10 +18,9 @@ type rowRequest struct {
 	pos int
 }
 
-// denseRatio decides how rows are read. If there are at most so many rows for each requested one, a scan is faster
-// than a search for each. Only the revisions between two rows are known beforehand, and one of them may have many rows.
-// So a scan also ends when it has passed that many rows.
-const denseRatio = 2
+func sortByID(want []rowRequest) {
+	slices.SortFunc(want, func(a, b rowRequest) int { return cmp.Compare(a.id, b.id) })
+}
 
 // fetchChunkRows is how many rows are read together at most. It bounds how long their transaction takes.
 const fetchChunkRows = 512
@@ -27,115 +28,166 @@ const fetchChunkRows = 512
 // noByteLimit makes fetch read all rows.
 const noByteLimit = math.MaxInt64
 
-// fetch reads the requested rows into out, from the row cache or from disk. It stops after about
-// maxBytes and returns the requests that are left. If a compaction has deleted one of the rows, it
-// returns ErrCompacted.
+// fetch reads the requested rows into out, from the row cache or from disk. It stops after about maxBytes, and returns
+// the requests that are left. It changes the elements of want. If a compaction has deleted one of the rows, it returns
+// ErrCompacted.
+//
+// It reads in the order of the IDs, which is that of the table. So the more rows one call gets, the more of them share
+// a page.
 func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []rowRequest, err error) {
-	s := v.s
-	uncached := want[:0]
-	for _, m := range want {
-		if r := s.mem.cache.get(m.id); r != nil && maxBytes > 0 {
-			out[m.pos] = r
-			maxBytes -= r.size()
-		} else {
-			uncached = append(uncached, m)
-		}
-	}
-	if len(uncached) == 0 || maxBytes <= 0 {
-		return uncached, nil
-	}
-	slices.SortFunc(uncached, func(a, b rowRequest) int { return int(min(max(a.id-b.id, -1), 1)) })
-	isRead := func(m rowRequest) bool { return out[m.pos] != nil }
-	for len(uncached) > 0 && maxBytes > 0 {
-		chunk := slices.Clone(uncached[:min(len(uncached), fetchChunkRows)])
-		for i := range chunk {
-			chunk[i].key = strings.Clone(chunk[i].key) // the cache keeps it, and it may be a part of a request's buffer
-		}
-		room := maxBytes
-		rows, err := readOrAsk(&s.workers,
-			func() ([]*Row, error) { return v.readRows(chunk, room) },
-			func(ctx context.Context, source Source) ([]*Row, error) {
-				return s.mem.rowsFrom(ctx, source, chunk, room)
-			})
-		for i, row := range rows {
-			if row != nil {
-				out[chunk[i].pos] = row
-				maxBytes -= row.size()
+	want, maxBytes = v.s.mem.cache.getAll(want, out, maxBytes)
+	sortByID(want)
+
+	for len(want) > 0 && maxBytes > 0 {
+		chunk := want[:min(len(want), fetchChunkRows)]
+		rows, err := v.readChunk(chunk, maxBytes)
+		v.s.mem.cache.offerAll(rows)
+
+		// The requests that are left move to the end of the chunk, and keep their order.
+		left := len(chunk)
+		for i, row := range slices.Backward(rows) {
+			if row == nil {
+				left--
+				chunk[left] = chunk[i]
+				continue
 			}
+			out[chunk[i].pos] = row
+			maxBytes -= row.size()
 		}
-		uncached = slices.DeleteFunc(uncached, isRead)
+		want = want[left:]
 		if err == nil {
 			continue
 		}
-		row, err := s.refetch(err)
+
+		row, err := v.s.refetch(err)
 		if err != nil {
-			return uncached, err
+			return want, err
 		}
-		// readRows has stopped at the first row that it could not read.
-		s.mem.cache.add(&row.Row)
-		out[uncached[0].pos], uncached = &row.Row, uncached[1:]
+		// readChunk has stopped at the first row that it could not read.
+		v.s.mem.cache.add(&row.Row)
+		out[want[0].pos], want = &row.Row, want[1:]
 		maxBytes -= row.size()
 	}
-	return uncached, nil
+	return want, nil
 }
 
-// readRows reads rows from disk until room bytes are used up. It returns them in the order of want, with nil for those
-// that it has not read, also with an error.
+// readChunk reads rows from disk, or from another member if the disk is late, until room bytes are used up. The result
+// has an element for each of want, also with an error. It is nil for the rows that were not read.
+func (v View) readChunk(want []rowRequest, room int64) ([]*Row, error) {
+	want = slices.Clone(want) // a late read still uses it
+	return readOrAsk(&v.s.workers,
+		func() ([]*Row, error) { return v.readRows(want, room) },
+		func(ctx context.Context, source Source) ([]*Row, error) {
+			return v.s.mem.rowsFrom(ctx, source, want, room)
+		})
+}
+
 func (v View) readRows(want []rowRequest, room int64) ([]*Row, error) {
 	out := make([]*Row, len(want))
 	return out, v.s.readers.read(func(r *reader) error {
-		return r.inTransaction(func() error { return v.readRowsInto(out, r, want, room) })
+		return v.lookUp(r, r.lookUpValues, want, func(i int, cols []column) error {
+			var stored storedRow
+			if err := r.conn.decodeKnown(want[i].id, want[i].key, cols, &stored); err != nil {
+				return err
+			}
+			stored.Value = bytes.Clone(stored.Value)
+			out[i] = new(stored.Row)
+
+			room -= stored.size()
+			if room <= 0 {
+				return errStop
+			}
+			return nil
+		})
 	})
 }
 
-func (v View) readRowsInto(out []*Row, r *reader, want []rowRequest, room int64) error {
-	addRow := func(i int, cols []column) error { // numberColumns and the value
-		row := new(storedRow)
-		if err := r.conn.decodeKnown(want[i].id, want[i].key, cols, row); err != nil {
-			return err
-		}
-		row.Value = bytes.Clone(row.Value)
-		v.s.mem.cache.add(&row.Row)
-		out[i] = &row.Row
-		room -= row.size()
-		return nil
-	}
-	first, last := want[0].id, want[len(want)-1].id
-	if len(want) > 8 && last.Rev()-first.Rev() < denseRatio*int64(len(want)) {
-		i, left := 0, denseRatio*len(want)
-		// After an error the rest is read row by row. The damage may be in a row that was not requested.
-		_ = r.scanRows.scan(func(cols []column) error {
-			id := cols[0].Int
-			for i < len(want) && want[i].id < ID(id) {
-				i++
+// lookUpRows is the number of IDs that a statement of lookUpQuery takes. Starting a statement costs as much as a row.
+const lookUpRows = 32
+
+// lookUpQuery returns a statement that has one result for each of its IDs, in their order: numberColumns, and a last
+// column. They are NULL if the row is missing.
+func lookUpQuery(last string) string {
+	ids := strings.Repeat("(?),", lookUpRows-1) + "(?)"
+	return "SELECT " + numberColumns + ", " + last + " FROM (VALUES " + ids + ") LEFT JOIN revisions ON id = column1"
+}
+
+// lookUp calls fn with the columns of each requested row, in one transaction. query is a statement of lookUpQuery. It
+// stops at the first error, which names its row if it is a Damage. fn may return errStop.
+func (v View) lookUp(r *reader, query stmt, want []rowRequest, fn func(i int, cols []column) error) error {
+	next, isStopped := 0, false
+	lookUpSome := func() error {
+		end := min(next+lookUpRows, len(want))
+		for _, w := range want[next:end] {
+			if err := query.Bind(int64(w.id)); err != nil {
+				return cmp.Or(err, query.Reset())
 			}
-			left--
-			switch {
-			case room <= 0 || left < 0 || i == len(want):
+		}
+
+		err := query.scan(func(cols []column) error {
+			if cols[0].Type == sqlite.Null {
+				return v.missingRowError()
+			}
+			if err := fn(next, cols); err != nil {
+				isStopped = true
+				return err
+			}
+			if next+1 == end {
 				return errStop
-			case want[i].id == ID(id):
-				return addRow(i, cols[headCols-numberCols:])
 			}
+			next++
 			return nil
-		}, int64(first), int64(last)+1)
+		})
+		err = damageAt(want[next], err)
+		next++
+		return err
 	}
-	for i, m := range want {
-		if room <= 0 || out[i] != nil {
-			continue
-		}
-		err := r.getKnown.scan(func(cols []column) error {
-			return cmp.Or(addRow(i, cols), errStop) // there is only one row
-		}, int64(noByteLimit), int64(m.id))
-		if err == nil && out[i] == nil {
-			err = v.missingRowError()
-		}
-		if err != nil {
-			return damageAt(m, err)
-		}
+
+	if len(want) <= lookUpRows { // a single statement is a transaction
+		return lookUpSome()
 	}
-	return nil
+	return r.inTransaction(func() (err error) {
+		for err == nil && !isStopped && next < len(want) {
+			err = lookUpSome()
+		}
+		return err
+	})
 }
 
 // missingRowError returns why the file lacks a row that the view needs. No compaction deletes such a row before the
 // floor is above the view.
 func (v View) missingRowError() error { return cmp.Or(v.checkFloor(), damagef("the row is missing")) }
+
+// fetchOne reads a row that is not in the tail, and keeps it in the row cache.
+func (v View) fetchOne(id ID, key string) (*Row, error) {
+	if row := v.s.mem.cache.get(id); row != nil {
+		return row, nil
+	}
+
+	var out [1]*Row
+	key = strings.Clone(key) // the cache keeps it, and it may be a part of a request's buffer
+	if _, err := v.fetch([]rowRequest{{id: id, key: key}}, out[:], noByteLimit); err != nil {
+		return nil, err
+	}
+	v.s.mem.cache.add(out[0])
+	return out[0], nil
+}
+
+// Preload reads the rows of keys into the row cache, which is faster than to read them one by one. It reads about
+// maxBytes at most. It ignores errors, which Get returns later. It keeps the keys.
+func (v View) Preload(keys []string, maxBytes int64) {
+	var want []rowRequest
+	for _, key := range keys {
+		if id, row := v.find(key); id != 0 && row == nil {
+			want = append(want, rowRequest{id, key, len(want)})
+		}
+	}
+
+	rows := make([]*Row, len(want))
+	_, _ = v.fetch(want, rows, min(maxBytes, v.s.cfg.CacheBytes/4))
+	for _, row := range rows {
+		if row != nil {
+			v.s.mem.cache.add(row)
+		}
+	}
+}

@@ -12,9 +12,9 @@ import (
 
 // storeFiles are the files of the running store. All others work without one.
 var storeFiles = strings.Fields(`
-	adopt backlog browse changes check checkslowly compaction deleted deprecated diskwriter each fetch hash heartbeats
-	history hold image journal journalrows leasekeys mend parthash readeach refetch rest rewrite scanrange source
-	store timeindex unlogged view waitapplied writer written`)
+	adopt backlog browse changes changesearch check checkslowly compaction deleted diskwriter each fetch hash heartbeats
+	history historysearch hold image journal journalrows leasekeys mend parthash piecereader previous readeach refetch
+	rest rewrite scanrange source store timeindex unlogged view waitapplied writer written`)
 
 // storeNames are Store, and the names that lead to one.
 var storeNames = []string{"Store", "Open", "View", "RowRef", "Writer", "Journal", "diskWriter"}

@@ -14,13 +14,12 @@ import (
 // reader is a connection for reading, with its prepared statements. Invariant: a transaction on it
 // lasts only as long as one call of readers.read, so a checkpoint never waits long.
 type reader struct {
-	pool       *readerPool
-	conn       *conn
-	getRow     stmt
-	scanRows   stmt
-	getSize    stmt
-	getKnown   stmt // getRow without ID and key, and without a value above some size
-	begin, end stmt
+	pool *readerPool
+	conn *conn
+
+	lookUpValues, lookUpSizes stmt // see lookUpQuery
+	getKnown                  stmt // one row without ID and key, and without a value above some size
+	begin, end                stmt
 }
 
 // inTransaction calls fn, whose statements then take SQLite's locks only once.
@@ -81,7 +80,7 @@ func (p *readerPool) add(path string, rowCacheBytes int64) error {
 	c.db.Buffer()
 	r := &reader{pool: p, conn: c}
 	for to, sql := range map[*stmt]string{
-		&r.getRow: sqlGetRow, &r.scanRows: sqlScanRows, &r.getSize: sqlGetSize, &r.getKnown: sqlGetKnown,
+		&r.lookUpValues: lookUpQuery("value"), &r.lookUpSizes: lookUpQuery("length(value)"), &r.getKnown: sqlGetKnown,
 		&r.begin: "BEGIN", &r.end: "ROLLBACK",
 	} {
 		if *to, err = c.prepare(c.adapt(sql)); err != nil {

@@ -34,6 +34,7 @@ type Config struct {
 	MaxPending  int64         // Publish blocks while so many bytes are not in SQLite; 32 MiB
 	TailBytes   int64         // bytes of flushed commits kept in memory; 2 MiB, negative: none
 	CacheBytes  int64         // bytes of rows read from disk that are kept in memory; 16 MiB
+	SpareBytes  int64         // memory that large jobs may borrow; what the sizes above leave, up to 128 MiB
 	ReaderConns int           // number of SQLite connections for reading; 2
 	// ShrinkAbove is the size of the file above which a compaction gives back all free pages; 0 or less: none.
 	ShrinkAbove int64
@@ -83,6 +84,7 @@ func (c Config) withDefaults() Config {
 	c.MaxPending = cmp.Or(c.MaxPending, min(32<<20, 3*eighth))
 	c.TailBytes = cmp.Or(c.TailBytes, min(2<<20, eighth))
 	c.CacheBytes = cmp.Or(c.CacheBytes, min(16<<20, 2*eighth))
+	c.SpareBytes = cmp.Or(c.SpareBytes, min(128<<20, 6*eighth-c.MaxPending-c.TailBytes-c.CacheBytes))
 	c.FlushAge = cmp.Or(c.FlushAge, 10*time.Second)
 	c.Heartbeats.MaxAge = cmp.Or(c.Heartbeats.MaxAge, 10*time.Minute)
 	c.ReaderConns = cmp.Or(c.ReaderConns, 2)
@@ -96,6 +98,7 @@ type Store struct {
 	cfg        Config
 	log        *slog.Logger
 	mem        memState
+	spare      spareMemory
 	readers    readers
 	diskWriter *diskWriter
 	writer     *Writer
@@ -117,6 +120,7 @@ func Open(cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
 	s := &Store{cfg: cfg, log: cfg.Logger, repairs: newRepairs(cfg)}
 	s.mem.cache = newRowCache(cfg.CacheBytes)
+	s.spare.giveBack(cfg.SpareBytes)
 	s.readers = readers{cfg: cfg, repairs: s.repairs, wakeups: make(chan struct{}, 1)}
 	s.appliedWaits.nextIndex.Store(noWaits)
 	s.logged.Store(AllLogged)

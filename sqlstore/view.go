@@ -66,11 +66,10 @@ func End(key, rangeEnd []byte) (end string, single bool) {
 func (v View) Get(key string) (*Row, error) {
 	id, row := v.find(key)
 	if id != 0 && row == nil {
-		var out [1]*Row
-		if _, err := v.fetch([]rowRequest{{id: id, key: key}}, out[:], noByteLimit); err != nil {
+		var err error
+		if row, err = v.fetchOne(id, key); err != nil {
 			return nil, err
 		}
-		row = out[0]
 	}
 	return row, v.checkFloor()
 }

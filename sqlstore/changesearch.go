@@ -1,0 +1,97 @@
+package sqlstore
+
+import (
+	"cmp"
+	"slices"
+)
+
+// changeIDs has the ID of a change, and that of the version which it replaced; 0 if there was none.
+type changeIDs struct {
+	key          string
+	id, previous ID
+}
+
+// changeSearch collects changes from the entries of the key index.
+type changeSearch struct {
+	limit  int
+	oldest bool // the limit keeps the oldest changes
+	floor  int64
+	// ids has the changes that are still wanted. It narrows each time that the limit drops some.
+	ids idRange
+
+	found   []changeIDs
+	dropped bool
+}
+
+// findChanges returns the IDs of the changes in ascending order, and whether the limit has left some out.
+func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dropped bool) {
+	search := changeSearch{
+		limit: c.Limit, oldest: c.Oldest, floor: floor,
+		ids: idRange{max(c.After+1, MakeID(c.From, 0)), MakeID(v.rev+1, 0)},
+	}
+
+	for from, more := c.Span.Key, true; more; {
+		more = false
+		v.s.mem.eachEntry(from, func(key []byte, e *entry) bool {
+			if !c.Span.Contains(stringOf(key)) {
+				return false
+			}
+			if len(search.found) > 2*c.Limit { // this bounds the memory; the sorting must not hold mu
+				from, more = string(key), true
+				return false
+			}
+			if e.head.id >= search.ids.from && c.Match.selects(key) {
+				search.add(key, e.ids)
+			}
+			return true
+		})
+		search.applyLimit()
+	}
+	return search.found, search.dropped
+}
+
+// add adds the wanted versions of a key. It adds at most one more than the limit, which shows that there are more.
+func (s *changeSearch) add(key []byte, all idList) {
+	if oldest, _, _ := all.at(0); oldest.id() >= s.ids.to {
+		return
+	}
+	ids := all[len(all.compacted(s.floor)):].below(s.ids.to)
+	begin := len(ids.below(s.ids.from))
+	if begin == len(ids) {
+		return
+	}
+
+	if !s.oldest {
+		older := ids
+		for n := 0; n <= s.limit && len(older) > begin; n++ {
+			_, older = older.last()
+		}
+		begin = len(older)
+	}
+
+	previous, _ := ids[:begin].last()
+	name, end := string(key), len(s.found)+s.limit+1
+	for id := range ids[begin:].all() {
+		s.found = append(s.found, changeIDs{key: name, id: id.id(), previous: ID(max(previous, 0))})
+		previous = id
+		if len(s.found) == end {
+			break
+		}
+	}
+}
+
+func (s *changeSearch) applyLimit() {
+	slices.SortFunc(s.found, func(a, b changeIDs) int { return cmp.Compare(a.id, b.id) })
+	n := len(s.found)
+	if n <= s.limit {
+		return
+	}
+
+	s.dropped = true
+	if s.oldest {
+		s.ids.to, s.found = s.found[s.limit].id, s.found[:s.limit]
+		return
+	}
+	s.found = append(s.found[:0], s.found[n-s.limit:]...)
+	s.ids.from = s.found[0].id
+}
