@@ -3,6 +3,32 @@ package sqlstore
 // Each calls fn for each row that Range would return, in the same order, and returns the same count. It has only a
 // piece of the rows in memory at a time, see pieceReader. If fn returns an error, Each returns it.
 func (v View) Each(key, end string, o RangeOptions, fn func(*Row) error) (count int, err error) {
+	isPage := o.Limit > 0 && !o.CountOnly && !o.NoCount
+	isFinal := v.below == 0 && v.rev <= v.s.Rev() // the Writer's views may still change
+	if !isPage || !isFinal {
+		return v.each(key, end, o, fn)
+	}
+
+	counts := v.s.mem.restCounts()
+	known, isKnown := counts.take(rest{v.rev, key, end})
+	o.NoCount = isKnown
+	lastKey := ""
+	count, err = v.each(key, end, o, func(row *Row) error {
+		lastKey = row.Key
+		return fn(row)
+	})
+	if err != nil {
+		return 0, err
+	}
+
+	if isKnown {
+		count = known
+	}
+	counts.add(v.rev, lastKey, end, count-o.Limit)
+	return count, nil
+}
+
+func (v View) each(key, end string, o RangeOptions, fn func(*Row) error) (count int, err error) {
 	reader := pieceReader{view: v}
 	defer reader.close()
 

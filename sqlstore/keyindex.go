@@ -126,6 +126,8 @@ type keyIndex struct {
 	ids    idRuns
 	head   [64]byte // room for appendHead
 
+	rests restCounts // has a mutex of its own
+
 	copyBytes int64 // sum of copyBytes for all entries
 
 	hasLostValues bool // it was built from an image with values that its member had lost
