@@ -129,6 +129,9 @@ type keyIndex struct {
 	rests restCounts // has a mutex of its own
 
 	copyBytes int64 // sum of copyBytes for all entries
+	// lastLeap is the newest put whose version and creation do not follow from the put before; 0 if there is none.
+	// Only an import or a salvage leaves such rows.
+	lastLeap ID
 
 	hasLostValues bool // it was built from an image with values that its member had lost
 }
@@ -155,6 +158,26 @@ func (x *keyIndex) get(key string) (e entry) {
 	}
 	return e
 }
+
+// derive returns an older version of an entry without its lease, by counting the later ones. If that is not possible,
+// as after a deletion of the key, only the ID is set.
+func (x *keyIndex) derive(e *entry, id ID) version {
+	if id < x.lastLeap {
+		return version{id: id}
+	}
+
+	v := version{id: id, create: e.head.create, version: e.head.version}
+	for later, older := e.ids.last(); later.id() > id; later, older = older.last() {
+		if later.tombstone() || e.head.version-v.version == maxDerived {
+			return version{id: id}
+		}
+		v.version--
+	}
+	return v
+}
+
+// maxDerived is how many later versions derive counts at most. Reading the row is then faster.
+const maxDerived = 100
 
 // ascend calls fn for the keys that are not below from, in their order, until it returns false. fn must not keep its
 // arguments.
@@ -198,6 +221,11 @@ func (x *keyIndex) add(e entry, key string, v version) (prev version) {
 
 // setHead is add without the changes of ids and leased.
 func (x *keyIndex) setHead(e *entry, key string, v version) {
+	isUpdate := v.version != 0 && e.head.version != 0
+	if isUpdate && (v.version != e.head.version+1 || v.create != e.head.create) {
+		x.lastLeap = max(x.lastLeap, v.id)
+	}
+
 	head := appendHead(x.head[:0], v)
 	if e.size == 0 {
 		x.entries.Insert(e.place, key, head)

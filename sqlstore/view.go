@@ -38,6 +38,7 @@ func (v View) Store() *Store { return v.s }
 type RangeOptions struct {
 	Limit     int  // highest number of rows; 0: no limit
 	KeysOnly  bool // return rows without values
+	NoLeases  bool // with KeysOnly: rows may lack their leases, so that old versions need not be read
 	CountOnly bool // return no rows
 	NoCount   bool // stop at the limit; Count is then the number of rows returned
 }
@@ -172,6 +173,9 @@ func (v View) rangeChunk(
 		res.Count++
 		if o.CountOnly || full {
 			return true
+		}
+		if o.KeysOnly && o.NoLeases && ver.version == 0 {
+			ver = s.mem.index.derive(e, ver.id)
 		}
 		row := s.mem.tail.row(ver.id)
 		switch {

@@ -46,7 +46,8 @@ func Each(view sqlstore.View, r *pb.RangeRequest, keep func(bytes int) error, fn
 	case IsPlainList(r):
 		var count int
 		limit := int(min(max(r.Limit, 0), maxLimit))
-		count, err = at.Each(string(r.Key), end, sqlstore.RangeOptions{Limit: limit, KeysOnly: r.KeysOnly, CountOnly: r.CountOnly}, fn)
+		o := sqlstore.RangeOptions{Limit: limit, KeysOnly: r.KeysOnly, NoLeases: true, CountOnly: r.CountOnly}
+		count, err = at.Each(string(r.Key), end, o, fn)
 		resp.Count, resp.More = int64(count), limit > 0 && count > limit && !r.CountOnly
 	default:
 		err = rangeSorted(at, end, r, resp, keep, fn)
