@@ -77,6 +77,16 @@ type historyPart struct {
 	next    ID
 	rows    int
 	bytes   int64
+
+	needsIndex bool // the scan has ended at next, since addFromIndex is faster
+}
+
+// endBefore sets next, for a part that has all changes below a row.
+func (p *historyPart) endBefore(id ID) {
+	p.next = id
+	if n := len(p.commits); n > 0 && p.commits[n-1].Rev < id.Rev() {
+		p.next = MakeID(p.commits[n-1].Rev+1, 0)
+	}
 }
 
 // add takes the next row. It returns errStop instead if the part is full.
@@ -87,12 +97,12 @@ func (p *historyPart) add(row *Row) error {
 	switch n := len(p.commits); {
 	case n == 0 || p.commits[n-1].Rev != row.ID.Rev():
 		if p.rows >= historyRows || p.bytes >= historyBytes {
-			p.next = MakeID(p.commits[n-1].Rev+1, 0)
+			p.endBefore(row.ID)
 			return errStop
 		}
 		p.commits = append(p.commits, &Commit{Rev: row.ID.Rev()})
 	case p.rows >= 2*historyRows || p.bytes >= 2*historyBytes:
-		p.next = row.ID
+		p.endBefore(row.ID)
 		return errStop
 	}
 	c := p.commits[len(p.commits)-1]
@@ -105,29 +115,39 @@ func (p *historyPart) add(row *Row) error {
 // diskHistory does what History does, for revisions that are in the file, without comparing from
 // with the floor.
 func (s *Store) diskHistory(span Span, from ID, to int64) (*historyPart, error) {
+	return s.scanHistory(span, from, to, searchCost{})
+}
+
+// scanHistory is diskHistory, but ends early if cost prefers the index. The zero cost never does.
+func (s *Store) scanHistory(span Span, from ID, to int64, cost searchCost) (*historyPart, error) {
 	part := &historyPart{span: span, next: MakeID(to+1, 0)}
-	add := func(row *storedRow) error { return part.add(&row.Row) }
-	return part, s.scanRange(from, part.next, &span, add)
+	scanned := int64(0)
+	return part, s.scanRange(from, part.next, &span, func(row *storedRow) error {
+		if cost.prefersIndex(int64(part.rows), scanned) {
+			part.next, part.needsIndex = row.ID, true
+			return errStop
+		}
+		scanned++
+		if span.Contains(row.Key) {
+			row.detach()
+		}
+		return part.add(&row.Row)
+	})
 }
 
-// diskOrOthersHistory is diskHistory for a disk that may stall.
+// diskOrOthersHistory is diskHistory for a disk that may stall. It also uses the key index.
 func (s *Store) diskOrOthersHistory(span Span, from ID, to int64) (*historyPart, error) {
-	to = min(to, from.Rev()+historyScanRevs-1)
-	return readOrAsk(&s.workers,
-		func() (*historyPart, error) { return s.diskHistory(span, from, to) },
+	cost := s.mem.searchCost(span, from, to)
+	scanTo := min(to, from.Rev()+historyScanRevs-1)
+	part, err := readOrAsk(&s.workers,
+		func() (*historyPart, error) { return s.scanHistory(span, from, scanTo, cost) },
 		func(ctx context.Context, source Source) (*historyPart, error) {
-			return s.mem.historyFrom(ctx, source, span, from, to)
+			return s.mem.historyFrom(ctx, source, span, from, scanTo)
 		})
-}
-
-// Previous returns the version that key had before revision rev. It returns nil if the key did not
-// exist then, or if rev-1 is below the compaction floor.
-func (s *Store) Previous(key string, rev int64) (*Row, error) {
-	row, err := View{s: s, rev: rev - 1}.Get(key)
-	if IsCompacted(err) {
-		return nil, nil
+	if err != nil || !part.needsIndex {
+		return part, err
 	}
-	return row, err
+	return part, s.addFromIndex(part, to)
 }
 
 // uncheckedHistory does what History does, without comparing from with the floor. The caller must

@@ -111,6 +111,7 @@ func (j *Journal) rowPiece(lo, hi ID) (piece []Update, err error) {
 		if bytes >= historyBytes {
 			return errStop
 		}
+		row.detach()
 		piece = append(piece, row.update())
 		bytes += row.size()
 		return nil

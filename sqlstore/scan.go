@@ -17,6 +17,15 @@ type storedRow struct {
 	isMarkedLost bool // the file has it without its value; only checks of the whole file set this
 }
 
+// detach replaces key and value by copies, which share one allocation.
+func (r *storedRow) detach() {
+	both := append(append(make([]byte, 0, len(r.Key)+len(r.Value)), r.Key...), r.Value...)
+	r.Key = stringOf(both[:len(r.Key)])
+	if r.Value != nil {
+		r.Value = both[len(r.Key):]
+	}
+}
+
 // Invariant (I10): rows and records leave the file only through decodeNumbers, decodeValue and decodeRecord. Their
 // results share the bytes of the columns.
 

@@ -1,12 +1,13 @@
 package sqlstore
 
 import (
+	"context"
 	"errors"
 )
 
 // scanRange calls fn for the rows with IDs in [lo, hi), which must be in the file, in ascending order. Only rows
-// whose keys are in values get their value; nil means none. fn must not keep its argument. It may return errStop
-// instead of using a row.
+// whose keys are in values get their value; nil means none. Key and value are in SQLite's memory, until fn calls
+// detach on the row. fn must not keep its argument. It may return errStop instead of using a row.
 //
 // It reads the heads of all rows, also where a caller wants few keys: a row with a damaged key would not match a
 // condition in SQL, and would be left out silently. From the compaction floor on, it returns a Damage if rows are
@@ -17,7 +18,7 @@ func (s *Store) scanRange(lo, hi ID, values *Span, fn func(*storedRow) error) er
 	counted, found, end := max(lo, MakeID(floor, 0)), int64(0), hi
 	err := s.readers.read(func(r *reader) error {
 		row := &storedRow{Row: Row{ID: lo - 1}}
-		return r.conn.query(r.conn.adapt(sql), func(cols []column) error {
+		return r.conn.scan(context.Background(), r.conn.adapt(sql), func(cols []column) error {
 			previous := row.ID
 			err := r.conn.decodeHead(cols, row)
 			switch {

@@ -99,6 +99,22 @@ func (m *Map) Remove(key string) bool {
 	return true
 }
 
+// MostBetween returns an upper bound for the number of keys in [from, end), without reading them. An empty end means
+// all keys from from on.
+func (m *Map) MostBetween(from, end string) int {
+	_, first := m.Find(from)
+	last := Place{group: len(m.groups) - 1, leaf: len(m.groups[len(m.groups)-1]) - 1}
+	if end != "" {
+		_, last = m.Find(max(from, end))
+	}
+
+	leaves := last.leaf + 1 - first.leaf
+	for _, group := range m.groups[first.group:last.group] {
+		leaves += len(group)
+	}
+	return leaves * maxLeafItems
+}
+
 // Ascend calls fn for the keys that are not below from, in their order, until it returns false. fn must not keep its
 // arguments, nor change the map.
 func (m *Map) Ascend(from string, fn func(key, value []byte) bool) { m.ascend(from, false, fn) }

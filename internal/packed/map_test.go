@@ -52,9 +52,24 @@ func (c checked) remove(key string) {
 }
 
 // check compares the items from a key on, and checks the leaves.
+// checkMostBetween checks the bound for ranges that begin at from. keys are all keys from there on.
+func (c checked) checkMostBetween(from string, keys []string) {
+	c.t.Helper()
+	ends := map[string]int{"": len(keys)}
+	if half := len(keys) / 2; half > 0 {
+		ends[keys[half]] = half
+	}
+	for end, want := range ends {
+		if got := c.MostBetween(from, end); got < want || got > (want+3)*maxLeafItems {
+			c.t.Fatalf("from %.60q to %.60q: got a bound of %d for %d keys", from, end, got, want)
+		}
+	}
+}
+
 func (c checked) check(from string) {
 	c.t.Helper()
 	want := slices.DeleteFunc(slices.Sorted(maps.Keys(c.want)), func(key string) bool { return key < from })
+	c.checkMostBetween(from, want)
 	for _, ascend := range []func(string, func(key, value []byte) bool){c.Ascend, c.AscendMarked} {
 		var got []string
 		ascend(from, func(key, value []byte) bool {
