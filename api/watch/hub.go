@@ -33,8 +33,9 @@ type Source interface {
 	// History returns the commits from a row up to a revision, with at least all rows of span. They are complete up
 	// to the returned ID, at which the next call must begin.
 	History(span sqlstore.Span, from sqlstore.ID, to int64) ([]*sqlstore.Commit, sqlstore.ID, error)
-	// Previous returns the version of key before revision rev; nil if there was none, or it is compacted.
-	Previous(key string, rev int64) (*sqlstore.Row, error)
+	// PreviousOf returns the version before each of the first changes, at least for one, and for about maxBytes. It is
+	// nil if there was none, or it is compacted.
+	PreviousOf(changes []*sqlstore.Row, maxBytes int64) ([]*sqlstore.Row, error)
 }
 
 // Hub has all watchers. All methods may be called concurrently, but Notify and DatabaseReplaced only by one

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"errors"
+	"slices"
 	"sort"
 
 	"limpet/internal/invariants"
@@ -54,7 +55,8 @@ func (s *Stream) pull(r *Response, revs []int64) error {
 		}
 		return nil
 	}
-	for i, c := range s.hub.source.Recent(revs) {
+	commits := s.hub.source.Recent(revs)
+	for i, c := range commits {
 		switch {
 		case r.bytes > pullBytes:
 			s.putBack(w, revs[i:])
@@ -63,7 +65,7 @@ func (s *Stream) pull(r *Response, revs []int64) error {
 			s.hub.detach(w, revs[i])
 			return nil
 		}
-		if err := s.appendEvents(r, c.Rows); err != nil {
+		if err := s.appendEvents(r, commits[i:i+1], 0); err != nil {
 			return err
 		}
 		r.last = c.Rev
@@ -82,10 +84,7 @@ func (s *Stream) catchUp(r *Response, from int64) error {
 		if err != nil {
 			return err
 		}
-		r.last, r.More = next.Rev()-1, 0
-		if next.Sub() > 0 { // a revision is never divided between responses
-			r.last, r.More = next.Rev(), next
-		}
+		r.endBefore(next)
 		if r.More != 0 && r.bytes <= pullBytes { // fill the piece, as Read would
 			if err := s.readPiece(r, r.More); err != nil {
 				return err
@@ -100,6 +99,23 @@ func (s *Stream) catchUp(r *Response, from int64) error {
 		s.enqueue(w)
 	}
 	return nil
+}
+
+// endBefore sets the end of a response that has the events below an ID. A revision is never divided between responses.
+// If the last one is incomplete, it is left to the next response, unless it is the only one. That is because a sender
+// reads a response of several pieces twice.
+func (r *Response) endBefore(next sqlstore.ID) {
+	r.last, r.More = next.Rev()-1, 0
+	if next.Sub() == 0 {
+		return
+	}
+
+	complete := sort.Search(len(r.Events), func(i int) bool { return r.Events[i].Row.ID.Rev() >= next.Rev() })
+	if complete > 0 {
+		r.Events = slices.Delete(r.Events, complete, len(r.Events))
+		return
+	}
+	r.last, r.More = next.Rev(), next
 }
 
 // Read replaces r.Events by the piece of r's events that begins at from, and sets r.More. from is the ID of an event
@@ -120,8 +136,8 @@ func (s *Stream) Read(ctx context.Context, r *Response, from sqlstore.ID) error 
 func (s *Stream) readPiece(r *Response, from sqlstore.ID) (err error) {
 	r.More = 0
 	if from.Rev() == r.last { // in memory, it can also be read after a compaction
-		if c := s.hub.source.Recent([]int64{r.last})[0]; c != nil {
-			return s.appendEvents(r, rowsFrom(c, from))
+		if commits := s.hub.source.Recent([]int64{r.last}); commits[0] != nil {
+			return s.appendEvents(r, commits, from)
 		}
 	}
 	for err == nil && r.More == 0 && from.Rev() <= r.last {
@@ -137,35 +153,28 @@ func (s *Stream) appendHistory(r *Response, from sqlstore.ID, to int64) (next sq
 	if err != nil {
 		return 0, err
 	}
-	for _, c := range commits {
-		if err := s.appendEvents(r, rowsFrom(c, from)); err != nil || r.More != 0 {
-			return r.More, err
-		}
+	if err := s.appendEvents(r, commits, from); err != nil || r.More != 0 {
+		return r.More, err
 	}
 	return next, nil
 }
 
-// rowsFrom returns the rows of c from an ID on.
-func rowsFrom(c *sqlstore.Commit, from sqlstore.ID) []sqlstore.Row {
-	return c.Rows[sort.Search(len(c.Rows), func(i int) bool { return c.Rows[i].ID >= from }):]
-}
-
-// appendEvents appends the events among rows. If the piece is full before the last one, it sets r.More.
-func (s *Stream) appendEvents(r *Response, rows []sqlstore.Row) (err error) {
-	for i := range rows {
-		e := Event{Row: &rows[i]}
-		if !r.watcher.wants(e.Row) {
-			continue
-		}
+// appendEvents appends the events of commits from an ID on. If the piece is full before the last one, it sets r.More.
+func (s *Stream) appendEvents(r *Response, commits []*sqlstore.Commit, from sqlstore.ID) (err error) {
+	previous := previousReader{stream: s, response: r, commits: commits}
+	for row := range r.watcher.eventsIn(commits, from) {
 		if r.bytes > pullBytes {
-			r.More = e.Row.ID
+			r.More = row.ID
 			return nil
 		}
-		if r.watcher.req.PrevKV && e.Row.Create != e.Row.ID.Rev() {
-			if e.Prev, err = s.previous(e.Row); err != nil {
+
+		e := Event{Row: row}
+		if r.watcher.needsPrevious(row) {
+			if e.Prev, err = previous.read(row); err != nil {
 				return err
 			}
 		}
+
 		r.bytes += rowBytes(e.Row) + rowBytes(e.Prev)
 		if r.bytes > freeBytes && !s.tryPermit() {
 			return errNoPermit
@@ -180,31 +189,6 @@ func rowBytes(row *sqlstore.Row) int {
 		return 0
 	}
 	return sqlstore.RowOverhead + len(row.Key) + len(row.Value)
-}
-
-// previousRow is the version before a change.
-type previousRow struct {
-	of  sqlstore.ID
-	row *sqlstore.Row
-}
-
-// previous returns the version before row. As in etcd, there is none if it is compacted already.
-func (s *Stream) previous(row *sqlstore.Row) (*sqlstore.Row, error) {
-	if store, ok := s.hub.source.(*sqlstore.Store); ok {
-		if view, err := store.At(row.ID.Rev() - 1); err == nil {
-			if last := s.hub.lastPrevious.Load(); last != nil && last.of == row.ID {
-				return last.row, nil
-			}
-			if prev, ok := view.GetFromMemory(row.Key); ok {
-				s.hub.lastPrevious.Store(&previousRow{row.ID, prev})
-				return prev, nil
-			}
-		}
-	}
-	if !s.tryPermit() {
-		return nil, errNoPermit
-	}
-	return s.hub.source.Previous(row.Key, row.ID.Rev())
 }
 
 // finish completes a response and notes what its watcher has received. It returns false if there is nothing to send.

@@ -144,3 +144,40 @@ func TestEventsCompactedBeforeTheyAreReadAgain(t *testing.T) {
 		t.Errorf("got %+v, want the end of the watcher, with floor 3", got)
 	}
 }
+
+// TestCatchingUpNeedsNoPieces has revisions that are smaller than a piece, and together much larger.
+func TestCatchingUpNeedsNoPieces(t *testing.T) {
+	const revisions, rows = 40, 100
+	store := openStore(t, -1)
+	for range revisions {
+		var kvs []string
+		for k := range rows {
+			kvs = append(kvs, fmt.Sprint("k", k), strings.Repeat("v", 300))
+		}
+		publish(store, kvs...)
+	}
+	if err := store.WaitDurable(t.Context(), store.Applied()); err != nil {
+		t.Fatal(err)
+	}
+
+	s := NewHub(store).NewStream()
+	defer s.Close()
+	if err := s.Watch(t.Context(), Request{Start: 2, PrevKV: true, Pieces: true}); err != nil {
+		t.Fatal(err)
+	}
+	events := 0
+	for _, r := range drain(t, s) {
+		events += len(r.Events)
+		if r.More != 0 || len(r.Events)%rows != 0 {
+			t.Errorf("a response has %d events, and more from %d on", len(r.Events), r.More)
+		}
+		for _, e := range r.Events {
+			if e.Row.Version > 1 && (e.Prev.Key != e.Row.Key || e.Prev.Version != e.Row.Version-1) {
+				t.Fatalf("got %+v before %+v", e.Prev, e.Row)
+			}
+		}
+	}
+	if events != revisions*rows {
+		t.Errorf("got %d events, want %d", events, revisions*rows)
+	}
+}

@@ -126,14 +126,17 @@ func (s *fakeSource) revisions(from, to int64) ([]*sqlstore.Commit, int64, error
 	return slices.Clone(s.commits[max(from-2, 0):max(to-1, 0)]), to, nil
 }
 
-// Previous implements Source.
-func (s *fakeSource) Previous(key string, rev int64) (*sqlstore.Row, error) {
+// PreviousOf implements Source. It returns two rows at most.
+func (s *fakeSource) PreviousOf(changes []*sqlstore.Row, _ int64) ([]*sqlstore.Row, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if rev-1 < s.floor {
-		return nil, nil
+	previous := make([]*sqlstore.Row, min(len(changes), 2))
+	for i := range previous {
+		if rev := changes[i].ID.Rev(); rev > s.floor {
+			previous[i] = s.newest(changes[i].Key, rev)
+		}
 	}
-	return s.newest(key, rev), nil
+	return previous, nil
 }
 
 // openStore opens a real store that keeps at most tail bytes of recent revisions in memory.

@@ -1,6 +1,9 @@
 package watch
 
 import (
+	"iter"
+	"sort"
+
 	"limpet/sqlstore"
 )
 
@@ -75,4 +78,23 @@ func (w *watcher) wants(row *sqlstore.Row) bool {
 		return false
 	}
 	return w.req.Span.Contains(row.Key)
+}
+
+// eventsIn returns the rows of commits that are events for this watcher, from an ID on.
+func (w *watcher) eventsIn(commits []*sqlstore.Commit, from sqlstore.ID) iter.Seq[*sqlstore.Row] {
+	return func(yield func(*sqlstore.Row) bool) {
+		for _, c := range commits {
+			first := sort.Search(len(c.Rows), func(i int) bool { return c.Rows[i].ID >= from })
+			for i := first; i < len(c.Rows); i++ {
+				if w.wants(&c.Rows[i]) && !yield(&c.Rows[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// needsPrevious reports whether the event of a row has the version before, if that is not compacted.
+func (w *watcher) needsPrevious(row *sqlstore.Row) bool {
+	return w.req.PrevKV && row.Create != row.ID.Rev()
 }
