@@ -1,9 +1,7 @@
 package txn
 
 import (
-	"bytes"
 	"errors"
-	"sort"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -27,9 +25,9 @@ func Range(view sqlstore.View, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 
 // Each reads a range. If the request has no revision, it reads view. It calls fn for each row in the order
 // and form of the response, and returns the response without the rows. The header has the revision of view,
-// also if an older one is read. Only requests that sort or filter keep many rows in memory. For each of these
-// it calls keep with the size of the row before; keep may be nil. The error is ErrCompacted, ErrFutureRev, or
-// that of the disk, fn or keep.
+// also if an older one is read. Only requests that sort or filter keep many rows in memory. Whenever these
+// need more than before, it calls keep with the further bytes; keep may be nil. The error is ErrCompacted,
+// ErrFutureRev, or that of the disk, fn or keep.
 func Each(view sqlstore.View, r *pb.RangeRequest, keep func(bytes int) error, fn func(*sqlstore.Row) error) (*pb.RangeResponse, error) {
 	at, err := atRevision(view, r.Revision)
 	if err != nil {
@@ -86,46 +84,6 @@ func rangeOne(at sqlstore.View, r *pb.RangeRequest, resp *pb.RangeResponse, fn f
 		return nil
 	}
 	return fn(row)
-}
-
-// rangeSorted reads a range for which all rows are needed before the first one can be returned. It keeps them
-// without values, unless it sorts by value.
-func rangeSorted(at sqlstore.View, end string, r *pb.RangeRequest, resp *pb.RangeResponse, keep func(int) error, fn func(*sqlstore.Row) error) error {
-	byValue := r.SortTarget == pb.RangeRequest_VALUE
-	var rows []*sqlstore.Row
-	o := sqlstore.RangeOptions{Limit: rangeLimit(r), KeysOnly: !byValue, CountOnly: r.CountOnly}
-	count, err := at.Each(string(r.Key), end, o, func(row *sqlstore.Row) error {
-		if !withinRevisions(row, r) {
-			return nil
-		}
-		if !byValue && row.Value != nil {
-			light := *row
-			light.Value = nil
-			row = &light
-		}
-		rows = append(rows, row)
-		if keep == nil {
-			return nil
-		}
-		return keep(sqlstore.RowOverhead + len(row.Value))
-	})
-	if err != nil {
-		return err
-	}
-	Order(rows, r)
-	resp.Count = int64(count)
-	if r.Limit > 0 && int64(len(rows)) > r.Limit {
-		rows, resp.More = rows[:r.Limit], true
-	}
-	if !byValue && !r.KeysOnly {
-		return at.Values(rows, fn)
-	}
-	for _, row := range rows {
-		if err := fn(row); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // atRevision returns the view of a request's revision. Without one, or with a negative one, that is view.
@@ -187,47 +145,6 @@ func withinRevisions(row *sqlstore.Row, r *pb.RangeRequest) bool {
 		(r.MaxCreateRevision == 0 || row.Create <= r.MaxCreateRevision) &&
 		(r.MinCreateRevision == 0 || row.Create >= r.MinCreateRevision)
 }
-
-// Order sorts rows as etcd does, with the same order of equal ones: the same algorithm (sort.Sort, which is
-// not stable) for the same input.
-func Order(rows []*sqlstore.Row, r *pb.RangeRequest) {
-	o := r.SortOrder
-	if r.SortTarget != pb.RangeRequest_KEY && o == pb.RangeRequest_NONE {
-		o = pb.RangeRequest_ASCEND
-	}
-	if o == pb.RangeRequest_NONE || (o == pb.RangeRequest_ASCEND && r.SortTarget == pb.RangeRequest_KEY) {
-		return
-	}
-	var s sort.Interface = byTarget{rows, lessBy(r.SortTarget)}
-	if o == pb.RangeRequest_DESCEND {
-		s = sort.Reverse(s)
-	}
-	sort.Sort(s)
-}
-
-func lessBy(target pb.RangeRequest_SortTarget) func(a, b *sqlstore.Row) bool {
-	switch target {
-	case pb.RangeRequest_VERSION:
-		return func(a, b *sqlstore.Row) bool { return a.Version < b.Version }
-	case pb.RangeRequest_CREATE:
-		return func(a, b *sqlstore.Row) bool { return a.Create < b.Create }
-	case pb.RangeRequest_MOD:
-		return func(a, b *sqlstore.Row) bool { return a.ID.Rev() < b.ID.Rev() }
-	case pb.RangeRequest_VALUE:
-		return func(a, b *sqlstore.Row) bool { return bytes.Compare(a.Value, b.Value) < 0 }
-	default:
-		return func(a, b *sqlstore.Row) bool { return a.Key < b.Key }
-	}
-}
-
-type byTarget struct {
-	rows []*sqlstore.Row
-	less func(a, b *sqlstore.Row) bool
-}
-
-func (s byTarget) Len() int           { return len(s.rows) }
-func (s byTarget) Less(i, j int) bool { return s.less(s.rows[i], s.rows[j]) }
-func (s byTarget) Swap(i, j int)      { s.rows[i], s.rows[j] = s.rows[j], s.rows[i] }
 
 // KeyValue returns a row as a message of etcd.
 func KeyValue(row *sqlstore.Row) *mvccpb.KeyValue {
