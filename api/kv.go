@@ -201,8 +201,8 @@ func (k *kvServer) readTxn(ctx context.Context, r *pb.TxnRequest) (*wireResponse
 		}
 	}
 	a, err := k.read(ctx, r, func(a *wireResponse, v sqlstore.View) error {
+		inner := &wireResponse{reservation: a.reservation}
 		resp, err := txn.ReadTxn(v, r, func(r *pb.RangeRequest) error {
-			inner := &wireResponse{reservation: a.reservation}
 			resp, err := inner.appendRange(v, r)
 			if err == nil {
 				err = inner.appendMessage(resp)

@@ -166,8 +166,8 @@ func (a *wireResponse) appendRange(view sqlstore.View, r *pb.RangeRequest) (*pb.
 	}, a.appendRow)
 }
 
-// appendResponse appends inner as the response to a range in a transaction. After an error, both are
-// incomplete.
+// appendResponse moves inner to the end of a, as the response to a range in a transaction. inner can then take the next
+// one. After an error, both are incomplete.
 func (a *wireResponse) appendResponse(inner *wireResponse) error {
 	size := inner.len()
 	b := appendOpHead(a.scratch[:0], opRange, int64(size))
@@ -177,7 +177,9 @@ func (a *wireResponse) appendResponse(inner *wireResponse) error {
 		return err
 	}
 	if len(inner.pieces) == 0 {
-		return a.write(inner.current)
+		err := a.write(inner.current)
+		inner.current = inner.current[:0]
+		return err
 	}
 	a.finishPiece()
 	a.pieces = append(a.pieces, inner.finish()...)

@@ -66,6 +66,7 @@ func ReadTxn(view sqlstore.View, r *pb.TxnRequest, fn func(*pb.RangeRequest) err
 			return nil, err
 		}
 	}
+	preloadGets(view, p.ops(r))
 	for _, op := range p.ops(r) {
 		if err := fn(op.GetRequestRange()); err != nil {
 			return nil, err
@@ -128,6 +129,9 @@ func (st *State) runOps(r *pb.TxnRequest, p path) *pb.TxnResponse {
 	ops, nested := p.ops(r), p.nested
 	resp := &pb.TxnResponse{Succeeded: p.succeeded, Header: &pb.ResponseHeader{}}
 	resp.Responses = make([]*pb.ResponseOp, len(ops))
+	if !st.replaying && st.countResponseBytes(0) == nil {
+		preloadGets(st.kv.View(), ops)
+	}
 	for i, op := range ops {
 		out := &pb.ResponseOp{}
 		switch o := op.Request.(type) {
@@ -153,6 +157,7 @@ func (st *State) runOps(r *pb.TxnRequest, p path) *pb.TxnResponse {
 
 func choosePath(view sqlstore.View, r *pb.TxnRequest) (path, error) {
 	p := path{succeeded: true}
+	preloadCompares(view, r.Compare)
 	for _, c := range r.Compare {
 		ok, err := compareHolds(view, c)
 		if err != nil {
