@@ -15,6 +15,8 @@ const (
 	// firstRowsBytes is how many bytes of a range are encoded before it is sent. A page of Kubernetes, with 500
 	// objects, mostly fits. Further rows are read twice: for the size of the message, and while it is sent.
 	firstRowsBytes = 2 << 20
+	// maxSpareBytes limits by how much that grows if memory is plentiful.
+	maxSpareBytes = 128 << 20
 	// laterRowsBytes is reserved for the rows that the store reads ahead, and for their encoding.
 	laterRowsBytes = 2 << 20
 	// holdTimeout limits how long such a response keeps compactions from removing its rows. If they are removed
@@ -32,11 +34,12 @@ type laterRows struct {
 }
 
 // appendFirstRows is like appendRange for a range in the order of its keys. It leaves the rows after
-// firstRowsBytes to a.later, or more if memory is scarce.
+// firstRowsBytes to a.later: more if memory is scarce, and fewer if it is plentiful.
 func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	var later *laterRows
 	encoded := int64(0)
-	firstBytes := min(firstRowsBytes, a.reservation.hold.Pool.Largest()/4)
+	pool := a.reservation.hold.Pool
+	firstBytes := max(min(firstRowsBytes, pool.Largest()/4), min(pool.Spare(), maxSpareBytes))
 	resp, err := txn.Each(view, r, nil, func(row *sqlstore.Row) error {
 		size := fieldSize(rowSize(row))
 		if encoded < firstBytes {
