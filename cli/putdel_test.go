@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -50,5 +51,27 @@ func TestPutAndDel(t *testing.T) {
 		if out.String() != c.want || !isExpected {
 			t.Errorf("%q: got %q, %v, want %q and the error %q", c.args, &out, err, c.want, c.fails)
 		}
+	}
+}
+
+// TestGetOfValuesThatGrow has many small values, for which the pages grow, and then more large ones than such a page
+// may have.
+func TestGetOfValuesThatGrow(t *testing.T) {
+	cleanEnv(t)
+	at, stop := runMember(t, sim.TempDir(t))
+	defer stop()
+	t.Setenv("LIMPET_ENDPOINTS", at)
+
+	var want strings.Builder
+	for i := range 300 {
+		key, value := fmt.Sprintf("k%03d", i), "small"
+		if i >= 220 && i < 226 {
+			value = strings.Repeat("v", 1<<20)
+		}
+		mustRun(t, "put", key, value)
+		fmt.Fprintf(&want, "%s\n%s\n", key, value)
+	}
+	if got := mustRun(t, "get", "--prefix", "k"); got != want.String() {
+		t.Errorf("got %d bytes, want the %d of all keys and values", len(got), want.Len())
 	}
 }

@@ -27,11 +27,11 @@ import (
 // historyClient reads old states and changes from members, and from their backup.
 type historyClient struct {
 	*connect.Client
-	local                     bool             // reads need no confirmation by the leader
-	etcd                      *clientv3.Client // for all endpoints; made when it is needed, since a login costs the member time
-	answeredBy                string           // the endpoint that has answered; "": none yet
-	loginTokens               map[string]string
-	keysPerTxn, maxKeysPerTxn int // see memberKeys.values
+	local             bool             // reads need no confirmation by the leader
+	etcd              *clientv3.Client // for all endpoints; made when it is needed, since a login costs the member time
+	answeredBy        string           // the endpoint that has answered; "": none yet
+	loginTokens       map[string]string
+	pageSize, txnSize batchSize // see memberKeys
 
 	flags      *cli.Context
 	backup     *pastBackup // nil until it is needed
@@ -57,7 +57,7 @@ func historySubcommand(cmd *cli.Command, minArgs, maxArgs int, do func(*cli.Cont
 	cmd.Action = program.WithArguments(minArgs, maxArgs, func(c *cli.Context, args []string) error {
 		h := &historyClient{
 			local: c.Bool("local"), loginTokens: map[string]string{}, flags: c,
-			keysPerTxn: firstTxnKeys, maxKeysPerTxn: maxTxnKeys,
+			pageSize: batchSize{fewValues, maxPageValues}, txnSize: batchSize{firstTxnKeys, maxTxnKeys},
 		}
 		if h.Client, h.noClient = connect.NewClient(c); h.noClient != nil {
 			if !h.onlyBackup() {

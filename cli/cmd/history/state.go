@@ -198,19 +198,49 @@ func takeFirst(page *[]*mvccpb.KeyValue) *mvccpb.KeyValue {
 	return kv
 }
 
-// How many keys are read from a member at once. A value may have a megabyte or more. For each page, the member counts
-// the rest of the range, so small pages are slow in a large store.
+// How many keys are read from a member at once. A value may have a megabyte or more.
 const (
-	keysPerPage   = 5000
-	valuesPerPage = 64
+	keysPerPage = 5000
+	// A page with values may always have fewValues. Larger pages, and transactions, are limited by a batchSize.
+	fewValues     = 64
+	maxPageValues = 8192
+	firstTxnKeys  = 8
+	maxTxnKeys    = 128     // the default of --max-txn-ops
+	maxBatchBytes = 4 << 20 // of the answer
 )
 
-// These bound a transaction that reads single keys.
-const (
-	firstTxnKeys = 8
-	maxTxnKeys   = 128     // the default of --max-txn-ops
-	maxTxnBytes  = 4 << 20 // of its answer
-)
+// batchSize is the number of keys whose values one request reads. That may be too many operations for the member, or
+// too many bytes for the memory or the link. So it doubles only after an answer that was small and quick.
+type batchSize struct{ keys, most int }
+
+func (s *batchSize) next() int { return min(s.keys, s.most) }
+
+// readBatch sends a request for n keys, and lets size grow. It refuses an answer of more than maxBatchBytes, which
+// etcd's own client would accept.
+func readBatch[Request any, Response proto.Message](
+	ctx context.Context, h *historyClient, size *batchSize, n int,
+	send func(pb.KVClient, context.Context, Request, ...grpc.CallOption) (Response, error), request Request,
+) (resp Response, err error) {
+	ctx, cancel := context.WithTimeout(ctx, h.Timeout)
+	defer cancel()
+	client, err := h.sharedEtcdClient()
+	if err != nil {
+		return resp, err
+	}
+
+	began := time.Now()
+	resp, err = send(pb.NewKVClient(client.ActiveConnection()), ctx, request, grpc.MaxCallRecvMsgSize(maxBatchBytes))
+	if err == nil {
+		size.noteAnswer(n, resp, time.Since(began) < h.Timeout/4)
+	}
+	return resp, err
+}
+
+func (s *batchSize) noteAnswer(n int, answer proto.Message, wasQuick bool) {
+	if wasQuick && proto.Size(answer) < maxBatchBytes/4 {
+		s.keys = max(s.keys, 2*n)
+	}
+}
 
 // memberKeys is the keySource of a member's history.
 type memberKeys struct {
@@ -218,35 +248,50 @@ type memberKeys struct {
 	rev *int64 // if it is 0, the first page sets it
 }
 
+// page first tries a large page of values, if the last ones were small. After any error, it reads few values for good.
 func (m memberKeys) page(ctx context.Context, r keyRange, withValues bool) ([]*mvccpb.KeyValue, bool, error) {
+	size := &m.h.pageSize
+	if n := size.next(); withValues && r.end != "" && n > fewValues {
+		request := &pb.RangeRequest{
+			Key: []byte(r.key), RangeEnd: []byte(r.end), Limit: int64(n), Revision: *m.rev, Serializable: m.h.local,
+		}
+		if resp, err := readBatch(ctx, m.h, size, n, pb.KVClient.Range, request); err == nil {
+			return m.keysOf(resp)
+		}
+		size.most = fewValues
+	}
+
 	options := []clientv3.OpOption{clientv3.WithRange(r.end), clientv3.WithRev(*m.rev)}
 	if withValues {
-		options = append(options, clientv3.WithLimit(valuesPerPage))
+		options = append(options, clientv3.WithLimit(fewValues))
 	} else {
 		options = append(options, clientv3.WithLimit(keysPerPage), clientv3.WithKeysOnly())
 	}
+	began := time.Now()
 	resp, err := m.h.readRange(ctx, r.key, options...)
 	if err != nil {
 		return nil, false, err
 	}
-	*m.rev = cmp.Or(*m.rev, resp.Header.Revision)
-	return resp.Kvs, resp.More, nil
+	if withValues && resp.More {
+		size.noteAnswer(fewValues, (*pb.RangeResponse)(resp), time.Since(began) < m.h.Timeout/4)
+	}
+	return m.keysOf((*pb.RangeResponse)(resp))
 }
 
-// values reads many keys in one transaction. That may have too many operations for the member, or too many bytes for
-// the memory or the link. So the number of keys doubles only after an answer that was small and quick. After any error
-// it is halved for good. The first key is then read alone, which also returns an error that has another cause.
+func (m memberKeys) keysOf(page *pb.RangeResponse) (_ []*mvccpb.KeyValue, more bool, _ error) {
+	*m.rev = cmp.Or(*m.rev, page.Header.Revision)
+	return page.Kvs, page.More, nil
+}
+
+// values reads many keys in one transaction. After any error their number is halved for good. The first key is then
+// read alone, which also returns an error that has another cause.
 func (m memberKeys) values(ctx context.Context, keys []string) ([]*mvccpb.KeyValue, error) {
-	if n := min(len(keys), m.h.keysPerTxn, m.h.maxKeysPerTxn); n > 1 {
-		began := time.Now()
-		found, bytes, err := m.readTogether(ctx, keys[:n])
+	if n := min(len(keys), m.h.txnSize.next()); n > 1 {
+		found, err := m.readTogether(ctx, keys[:n])
 		if err == nil {
-			if bytes < maxTxnBytes/4 && time.Since(began) < m.h.Timeout/4 {
-				m.h.keysPerTxn = max(m.h.keysPerTxn, 2*n)
-			}
 			return found, nil
 		}
-		m.h.maxKeysPerTxn = n / 2
+		m.h.txnSize.most = n / 2
 	}
 
 	m.rev = new(*m.rev) // a revision of 0 stays, so that no compaction overtakes a long list of keys
@@ -254,29 +299,21 @@ func (m memberKeys) values(ctx context.Context, keys []string) ([]*mvccpb.KeyVal
 	return []*mvccpb.KeyValue{firstOrNil(found)}, err
 }
 
-func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*mvccpb.KeyValue, bytes int, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, m.h.Timeout)
-	defer cancel()
-	client, err := m.h.sharedEtcdClient()
-	if err != nil {
-		return nil, 0, err
-	}
-
+func (m memberKeys) readTogether(ctx context.Context, keys []string) (found []*mvccpb.KeyValue, _ error) {
 	txn := new(pb.TxnRequest)
 	for _, key := range keys {
 		get := &pb.RangeRequest{Key: []byte(key), Revision: *m.rev, Serializable: m.h.local}
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: get}})
 	}
-	// The client's own Txn accepts an answer of any size.
-	resp, err := pb.NewKVClient(client.ActiveConnection()).Txn(ctx, txn, grpc.MaxCallRecvMsgSize(maxTxnBytes))
+	resp, err := readBatch(ctx, m.h, &m.h.txnSize, len(keys), pb.KVClient.Txn, txn)
 	if err != nil {
-		return nil, 0, err
+		return nil, err
 	}
 
 	for _, answer := range resp.Responses {
 		found = append(found, firstOrNil(answer.GetResponseRange().GetKvs()))
 	}
-	return found, proto.Size(resp), nil
+	return found, nil
 }
 
 func firstOrNil(found []*mvccpb.KeyValue) *mvccpb.KeyValue {
