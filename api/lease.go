@@ -241,7 +241,7 @@ func (l *leaseServer) leaseKeys(ctx context.Context, lease int64) (all [][]byte,
 		for keys := range l.s.cfg.Store.LeaseKeyPieces(lease) {
 			size := 0
 			for _, key := range keys {
-				all = append(all, []byte(key))
+				all = append(all, (&sqlstore.Row{Key: key}).KeyBytes())
 				size += sqlstore.RowOverhead/2 + 2*len(key) // it is also encoded
 			}
 			if err := c.reserve(int64(size)); err != nil {
