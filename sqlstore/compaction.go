@@ -11,6 +11,8 @@ const (
 	sliceRows = 2000
 	// minPlannedRows is how many rows one walk of a small index may collect.
 	minPlannedRows = 16 << 10
+	// compactionShare is the part of Config.SpareBytes that is set aside for these rows: one in compactionShare.
+	compactionShare = 8
 	// minFreeBytes is how much may always stay free in the file.
 	minFreeBytes = 4 << 20
 )
@@ -37,7 +39,8 @@ func (d *diskWriter) compactSlice() error {
 		*c = compaction{floor: s.mem.removableFloor(), began: began, unused: d.freeBytes()}
 	}
 	if len(c.planned) == 0 {
-		c.planned, c.end = s.mem.index.lowestCompacted(&s.mem.mu, c.floor)
+		room := s.cfg.SpareBytes / compactionShare / 2 // the slice grows by copying
+		c.planned, c.end = s.mem.index.lowestCompacted(&s.mem.mu, c.floor, room)
 	}
 	rows := c.planned[:min(len(c.planned), sliceRows)]
 	isLast := len(rows) == len(c.planned) && c.end == endOfIDs

@@ -289,12 +289,14 @@ func (x *keyIndex) ascendCompacted(from string, floor int64, end ID, fn func(key
 }
 
 // lowestCompacted returns the rows below end that a compaction to floor removes, in ascending order. end is endOfIDs
-// if these are all. The result takes up to a 32nd of the index's memory, so a larger index needs no more calls.
-func (x *keyIndex) lowestCompacted(mu *sync.RWMutex, floor int64) (rows []ID, end ID) {
+// if these are all. The result takes up to room bytes, or a 32nd of the index's memory if that is more. So a larger
+// index needs no more calls.
+func (x *keyIndex) lowestCompacted(mu *sync.RWMutex, floor, room int64) (rows []ID, end ID) {
+	const idBytes = 8
 	end = endOfIDs
 	for from, more := "", true; more; more = from != "" {
 		mu.RLock()
-		most := max(int(x.bytes()/256), minPlannedRows)
+		most := max(int(max(x.bytes()/32, room)/idBytes), minPlannedRows)
 		from = x.ascendCompacted(from, floor, end, func(_ []byte, ids idList) {
 			for id := range ids.all() {
 				if id.id() >= end {

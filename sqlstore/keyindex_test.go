@@ -81,7 +81,7 @@ func compactIndex(x *keyIndex, floor int64) (removed []ID) {
 	var mu sync.RWMutex
 	for end := ID(0); end != endOfIDs; {
 		var rows []ID
-		rows, end = x.lowestCompacted(&mu, floor)
+		rows, end = x.lowestCompacted(&mu, floor, 0)
 		x.prune(&mu, floor, end)
 		removed = append(removed, rows...)
 	}

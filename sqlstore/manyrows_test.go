@@ -76,6 +76,7 @@ func TestSpareMemorySavesReads(t *testing.T) {
 	read := map[int64]int{}
 	for _, spare := range []int64{-1, 32 << 20} {
 		s, _ := scatteredStore(t, Config{SpareBytes: spare}, 3)
+		free := s.spare.free.Load()
 		var want, got []*Row
 		for i := range scatteredKeys {
 			if row, _ := s.View().Get(scatteredKey(i)); row != nil {
@@ -97,8 +98,8 @@ func TestSpareMemorySavesReads(t *testing.T) {
 			}
 			return nil
 		})
-		if free := s.spare.free.Load(); !errors.Is(err, errStop) || free != spare {
-			t.Errorf("after a whole and an ended list: %d of %d spare bytes are free (%v)", free, spare, err)
+		if left := s.spare.free.Load(); !errors.Is(err, errStop) || left != free {
+			t.Errorf("after a whole and an ended list: %d of %d spare bytes are free (%v)", left, free, err)
 		}
 	}
 	if with, without := read[32<<20], read[-1]; with > without*9/10 {
@@ -172,7 +173,8 @@ func TestCountsOfPages(t *testing.T) {
 				v := View{s: s, rev: r.rev}
 				want, _ := v.Range(r.from, r.end, RangeOptions{CountOnly: true})
 				var rows []*Row
-				count, err := v.Each(r.from, r.end, RangeOptions{Limit: limit, KeysOnly: true, NoLeases: true}, gather(&rows))
+				o := RangeOptions{Limit: limit, KeysOnly: true, NoLeases: true}
+				count, err := v.Each(r.from, r.end, o, gather(&rows))
 				if err != nil || count != want.Count || len(rows) != min(count, limit) {
 					t.Fatalf("%+v: got %d of %d rows, %v; want a count of %d", r, len(rows), count, err, want.Count)
 				}

@@ -18,7 +18,7 @@ const (
 	nearRevs = 16
 )
 
-// spareMemory is the part of Config.MemoryBytes that the tail and the caches never need. Large jobs borrow it to run
+// spareMemory is the part of Config.MemoryBytes that the tail and the caches never need. Large reads borrow it to run
 // faster. They also work without it, so none waits for it.
 type spareMemory struct{ free atomic.Int64 }
 

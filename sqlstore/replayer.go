@@ -106,7 +106,7 @@ func (r *Replayer) compact(floor int64) error {
 	var unshared sync.RWMutex
 	for end := ID(0); end != endOfIDs; {
 		var rows []ID
-		rows, end = r.index.lowestCompacted(&unshared, r.floor)
+		rows, end = r.index.lowestCompacted(&unshared, r.floor, 0)
 		for _, id := range rows {
 			if err := r.b.removeRow(id); err != nil {
 				return err

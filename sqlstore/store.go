@@ -34,7 +34,7 @@ type Config struct {
 	MaxPending  int64         // Publish blocks while so many bytes are not in SQLite; 32 MiB
 	TailBytes   int64         // bytes of flushed commits kept in memory; 2 MiB, negative: none
 	CacheBytes  int64         // bytes of rows read from disk that are kept in memory; 16 MiB
-	SpareBytes  int64         // memory that large jobs may borrow; what the sizes above leave, up to 128 MiB
+	SpareBytes  int64         // memory that makes large jobs faster; what the sizes above leave, up to 128 MiB
 	ReaderConns int           // number of SQLite connections for reading; 2
 	// ShrinkAbove is the size of the file above which a compaction gives back all free pages; 0 or less: none.
 	ShrinkAbove int64
@@ -120,7 +120,7 @@ func Open(cfg Config) (*Store, error) {
 	cfg = cfg.withDefaults()
 	s := &Store{cfg: cfg, log: cfg.Logger, repairs: newRepairs(cfg)}
 	s.mem.cache = newRowCache(cfg.CacheBytes)
-	s.spare.giveBack(cfg.SpareBytes)
+	s.spare.giveBack(cfg.SpareBytes - cfg.SpareBytes/compactionShare)
 	s.readers = readers{cfg: cfg, repairs: s.repairs, wakeups: make(chan struct{}, 1)}
 	s.appliedWaits.nextIndex.Store(noWaits)
 	s.logged.Store(AllLogged)
