@@ -89,6 +89,10 @@ func testListBeyondTheMemoryForAnswers(t *testing.T, network *sim.Network) {
 	descending.SortOrder = pb.RangeRequest_DESCEND
 	byValue := rangeAll()
 	byValue.SortTarget, byValue.SortOrder, byValue.Limit = pb.RangeRequest_VALUE, pb.RangeRequest_ASCEND, 1
+	if page, err := m.KV.Range(t.Context(), byValue, anySize); len(page.GetKvs()) != 1 || !page.More {
+		t.Errorf("a page of one key that is sorted by value: got %d keys, %v", len(page.GetKvs()), err)
+	}
+	byValue.Limit = 0
 	for _, c := range []struct {
 		name string
 		ask  func() error
