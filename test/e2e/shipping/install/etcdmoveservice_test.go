@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"limpet/test/e2e/harness/proc"
 	"limpet/test/testbed/certtest"
@@ -181,9 +182,18 @@ func (a *application) watch(ctx context.Context, seen func(string, int64)) error
 			}
 		}
 
-		if !strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) { // a watch has the error only as text
+		if !isFailedLogin(err) {
 			return err
 		}
 		time.Sleep(pollInterval)
 	}
+}
+
+// isFailedLogin reports whether etcd's client has ended a watch since it could not log in after a lost connection. It
+// repeats other calls if the member is unavailable, but not that login.
+func isFailedLogin(err error) bool {
+	if refusal, ok := errors.AsType[rpctypes.EtcdError](err); ok && refusal.Code() == codes.Unavailable {
+		return true
+	}
+	return strings.Contains(err.Error(), rpctypes.ErrInvalidAuthToken.Error()) // the client keeps only the text
 }
