@@ -15,8 +15,8 @@ const (
 	// firstRowsBytes is how many bytes of a range are encoded before it is sent. A page of Kubernetes, with 500
 	// objects, mostly fits. Further rows are read twice: for the size of the message, and while it is sent.
 	firstRowsBytes = 2 << 20
-	// maxSpareBytes limits by how much that grows if memory is plentiful.
-	maxSpareBytes = 128 << 20
+	// maxFirstBytes limits how far that grows while memory is plentiful.
+	maxFirstBytes = 128 << 20
 	// laterRowsBytes is reserved for the rows that the store reads ahead, and for their encoding.
 	laterRowsBytes = 2 << 20
 	// holdTimeout limits how long such a response keeps compactions from removing its rows. If they are removed
@@ -39,10 +39,14 @@ func (a *wireResponse) appendFirstRows(view sqlstore.View, r *pb.RangeRequest) (
 	var later *laterRows
 	encoded := int64(0)
 	pool := a.reservation.hold.Pool
-	firstBytes := max(min(firstRowsBytes, pool.Largest()/4), min(pool.Spare(), maxSpareBytes))
+	firstBytes := min(firstRowsBytes, pool.Largest()/4)
+	allowed := firstBytes
 	resp, err := txn.Each(view, r, nil, func(row *sqlstore.Row) error {
 		size := fieldSize(rowSize(row))
-		if encoded < firstBytes {
+		if later == nil && encoded >= allowed && encoded < maxFirstBytes && pool.IsPlenty() {
+			allowed = encoded + pieceBytes // other lists may be growing, too
+		}
+		if encoded < allowed {
 			encoded += int64(size)
 			return a.appendRow(row)
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -80,5 +81,30 @@ func TestLargeRange(t *testing.T) {
 			t.Errorf("%+v: afterwards %d bytes are in use, and the view returns %v; want 0 and ErrCompacted",
 				c, s.held(), err)
 		}
+	}
+}
+
+// TestListsShareThePlentifulMemory begins lists while the clients of earlier ones do not read.
+func TestListsShareThePlentifulMemory(t *testing.T) {
+	store, err := sqlstore.Open(sqlstore.Config{Path: filepath.Join(sim.TempDir(t), "db")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	writeLargeValues(store)
+
+	s := New(Config{AnswerBytes: 40 << 20})
+	var isStreamed []bool
+	for range 3 {
+		a := &wireResponse{reservation: s.newReservation(t.Context())}
+		defer a.discard()
+		all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte{0}}
+		if _, err := a.appendFirstRows(store.View(), all); err != nil {
+			t.Fatal(err)
+		}
+		isStreamed = append(isStreamed, a.later != nil)
+	}
+	if want := []bool{false, true, true}; !slices.Equal(isStreamed, want) {
+		t.Errorf("which lists of 6 MB are read twice: got %v, want %v", isStreamed, want)
 	}
 }

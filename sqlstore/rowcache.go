@@ -2,7 +2,6 @@ package sqlstore
 
 import (
 	"bytes"
-	"slices"
 	"sync"
 )
 
@@ -16,7 +15,7 @@ type rowCache struct {
 	queue    []ID // in the order in which rows are considered for eviction
 	bytes    int64
 	maxBytes int64
-	declined [1 << declinedBits]uint32 // hashes of the IDs that were declined lately
+	declined [1 << declinedBits]uint32 // hashes of the IDs that offer has declined lately
 }
 
 const declinedBits = 12
@@ -44,43 +43,16 @@ func (c *rowCache) get(id ID) *Row {
 	return e.row
 }
 
-// getAll puts the requested rows that the cache has into out, until they have taken room bytes. It returns the other
-// requests in the memory of want, and the room that is left.
-func (c *rowCache) getAll(want []rowRequest, out []*Row, room int64) (others []rowRequest, left int64) {
-	others = want[:0]
-	for chunk := range slices.Chunk(want, indexChunk) {
-		c.mu.Lock()
-		for _, w := range chunk {
-			e := c.rows[w.id]
-			if e == nil || room <= 0 {
-				others = append(others, w)
-				continue
-			}
-			e.used = true
-			out[w.pos] = e.row
-			room -= e.row.size()
-		}
-		c.mu.Unlock()
-	}
-	return others, room
-}
-
-// wantsLocked reports whether the cache has room for r, or has declined it a short while ago. So rows that are read
-// only once evict no others.
-func (c *rowCache) wantsLocked(r *Row) bool {
+// offer adds r with a copy of its value if the cache has room, or if the row was offered a short while ago. So rows
+// that are read only once evict no others, and then cost no allocation.
+func (c *rowCache) offer(r *Row) {
 	size, hash := r.size(), mix(uint64(r.ID))
 	// With more places than the cache has rows of this size, it would take rows that are evicted before their next use.
 	places := min(max(c.maxBytes/size, 1), 1<<declinedBits)
+	c.mu.Lock()
 	place := &c.declined[hash%uint64(places)]
 	isWanted := c.bytes+2*size <= c.maxBytes || *place == uint32(hash>>32)
 	*place = uint32(hash >> 32)
-	return isWanted
-}
-
-// offer adds r with a copy of its value, if the cache wants it. A row that is declined costs no allocation.
-func (c *rowCache) offer(r *Row) {
-	c.mu.Lock()
-	isWanted := c.wantsLocked(r)
 	c.mu.Unlock()
 	if isWanted {
 		copied := *r
@@ -89,28 +61,13 @@ func (c *rowCache) offer(r *Row) {
 	}
 }
 
-// offerAll adds those of rows that the cache wants. Elements may be nil.
-func (c *rowCache) offerAll(rows []*Row) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, r := range rows {
-		if r != nil && c.wantsLocked(r) {
-			c.addLocked(r)
-		}
-	}
-}
-
 func (c *rowCache) add(r *Row) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.addLocked(r)
-}
-
-func (c *rowCache) addLocked(r *Row) {
 	// A larger row would evict much of the cache for a single reader.
 	if cachedSize(r) > c.maxBytes/8 {
 		return
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if c.rows[r.ID] != nil {
 		return
 	}

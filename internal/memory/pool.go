@@ -79,9 +79,8 @@ func (p *Pool) Largest() int64 {
 	return size - size/8
 }
 
-// Spare returns how many bytes a hold may take only to save time: half of what is free in the pool's first half. So
-// such holds leave the second half to those that need it.
-func (p *Pool) Spare() int64 { return max(p.Largest()/2-p.Used(), 0) / 2 }
+// IsPlenty reports whether a hold may grow a little only to save time. Together, such holds take a quarter at most.
+func (p *Pool) IsPlenty() bool { return p.Used() < p.Largest()/4 }
 
 // Used returns how many bytes are held.
 func (p *Pool) Used() int64 {

@@ -96,13 +96,3 @@ func TestPoolNeverOverflows(t *testing.T) {
 		}
 	})
 }
-
-func TestSpareLeavesHalfOfThePool(t *testing.T) {
-	p := NewPool(1 << 20)
-	for range 100 {
-		mustGrow(t, p.HoldFor(t.Context()), p.Spare(), true)
-	}
-	if used := p.Used(); used < 1<<18 || used > 1<<19 {
-		t.Errorf("holds of spare memory have %d of %d bytes", used, 1<<20)
-	}
-}
