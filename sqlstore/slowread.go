@@ -94,17 +94,19 @@ func askOthers[T any](ctx context.Context, others Sources, ask func(context.Cont
 
 var errRowsMissing = errors.New("the member lacks these rows")
 
-// rowsFrom does what readRows does, at a source. It may leave out any row, but not all.
+// rowsFrom does what readRows does, at a source. It may leave out any row, but not all. want may have an ID twice.
 func (m *memState) rowsFrom(ctx context.Context, source Source, want []rowRequest, room int64) ([]*Row, error) {
-	rows, heads := make([]*Row, len(want)), make([]*storedRow, len(want))
+	rows := make([]*Row, len(want))
+	var heads []*storedRow
 	finder := &rowFinder{missing: make(map[ID]*storedRow)}
-	for i, w := range want {
-		heads[i] = m.headInIndex(w)
-		finder.missing[w.id] = heads[i]
+	for _, w := range want {
+		if finder.missing[w.id] == nil {
+			finder.missing[w.id] = m.headInIndex(w)
+			heads = append(heads, finder.missing[w.id])
+		}
 	}
 	finder.fn = func(row *storedRow) error {
 		rows[slices.IndexFunc(want, func(w rowRequest) bool { return w.id == row.ID })] = &row.Row
-		m.cache.add(&row.Row)
 		room -= row.size()
 		if room <= 0 {
 			return errStop
@@ -112,7 +114,7 @@ func (m *memState) rowsFrom(ctx context.Context, source Source, want []rowReques
 		return nil
 	}
 	finder.askForRows(ctx, source, heads)
-	if len(finder.missing) == len(want) {
+	if len(finder.missing) == len(heads) {
 		return nil, errRowsMissing
 	}
 	return rows, nil

@@ -158,3 +158,20 @@ func TestHashesAreNotTakenFromOtherMembers(t *testing.T) {
 		<-resumed
 	})
 }
+
+func TestAKeyThatIsWantedTwiceWhileTheDiskHangs(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		empty, other := newStore(t, Config{}), newStore(t, Config{})
+		s := storeWithOthers(t, empty, other)
+		put(other, "a", "1")
+		id := MakeID(put(s, "a", "1"), 0)
+		flush(t, s)
+		hangReads(t, s)
+
+		rows := make([]*Row, 2)
+		_, err := s.View().fetch([]rowRequest{{id, "a", 0}, {id, "a", 1}}, rows, noByteLimit)
+		if err != nil || string(rows[0].Value)+string(rows[1].Value) != "11" {
+			t.Errorf("got %v, %v; want the row twice", rows, err)
+		}
+	})
+}
