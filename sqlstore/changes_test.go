@@ -121,6 +121,30 @@ func TestChangesOvertaken(t *testing.T) {
 	}
 }
 
+func TestChangesBesideACompactionOfOtherRows(t *testing.T) {
+	const changes = 2 * firstPieceRows
+	s := newStore(t, Config{TailBytes: -1})
+	put(s, "other", "old")
+	floor := put(s, "other", "new")
+	for i := range changes {
+		put(s, "a", fmt.Sprint(i))
+	}
+	flush(t, s)
+
+	n := 0
+	o := ChangesOptions{Span: Span{Key: "a", Single: true}, Limit: changes, Values: true}
+	_, err := s.View().Changes(o, func(*Change) error {
+		if n == 0 {
+			compact(t, s, floor)
+		}
+		n++
+		return nil
+	})
+	if err != nil || n != changes {
+		t.Errorf("got %d changes, %v; want %d", n, err, changes)
+	}
+}
+
 // TestChangesAndTimesAgainstModel compares Changes and AsOf with a plain list, for a store with
 // clocks that jump, flushes, compactions and restarts.
 func TestChangesAndTimesAgainstModel(t *testing.T) {

@@ -43,6 +43,10 @@ func (v View) each(key, end string, o RangeOptions, fn func(*Row) error) (count 
 			keyBytes += added
 		}
 
+		if err := v.checkFloor(); err != nil { // a compaction may have removed versions from the index
+			return 0, err
+		}
+
 		count += piece.Count
 		if err := reader.deliver(piece.Rows, want, fn); err != nil {
 			return 0, err
@@ -58,7 +62,7 @@ func (v View) each(key, end string, o RangeOptions, fn func(*Row) error) (count 
 }
 
 // Values calls fn for each of rows, with its value. rows are those that Range or Each has returned without values. It
-// needs as little memory as Each.
+// needs as little memory as Each. It returns ErrCompacted only if one of the rows is gone.
 func (v View) Values(rows []*Row, fn func(*Row) error) error {
 	reader := pieceReader{view: v}
 	defer reader.close()

@@ -96,9 +96,6 @@ func (v View) deliver(rows []*Row, want []rowRequest, room int64, fn func(*Row) 
 	if err != nil {
 		return err
 	}
-	if err := v.checkFloor(); err != nil { // before the first call of fn
-		return err
-	}
 	slices.SortFunc(left, func(a, b rowRequest) int { return cmp.Compare(a.pos, b.pos) })
 
 	for i := range rows {

@@ -146,7 +146,7 @@ func refuse(w http.ResponseWriter, err error) {
 	}
 }
 
-// sendChanges sends the changes, with one in memory at a time.
+// sendChanges sends the changes, with a piece of their values in memory at a time.
 func (h *Handler) sendChanges(w http.ResponseWriter, ask sqlstore.ChangesOptions, still func() error) {
 	w.Header().Set("Content-Type", "application/jsonl")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
