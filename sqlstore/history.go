@@ -123,7 +123,7 @@ func (s *Store) scanHistory(span Span, from ID, to int64, cost searchCost) (*his
 	part := &historyPart{span: span, next: MakeID(to+1, 0)}
 	scanned := int64(0)
 	return part, s.scanRange(from, part.next, &span, func(row *storedRow) error {
-		if cost.prefersIndex(int64(part.rows), scanned) {
+		if cost.prefersIndex(part, scanned) {
 			part.next, part.needsIndex = row.ID, true
 			return errStop
 		}

@@ -34,15 +34,16 @@ func (m *memState) searchCost(span Span, from ID, to int64) searchCost {
 	}
 }
 
-// prefersIndex reports whether a scan should end, after it has found some changes among the rows that it has read.
-func (c searchCost) prefersIndex(found, scanned int64) bool {
+// prefersIndex reports whether a scan should end, after it has read some rows and put those of the span into part.
+func (c searchCost) prefersIndex(part *historyPart, scanned int64) bool {
+	found := int64(part.rows)
 	if scanned == 0 || scanned%probeRows != 0 || found*rowsPerPage >= scanned {
 		return false
 	}
 
 	saved := c.rows - scanned
-	if found > 0 { // one search returns historyRows changes
-		saved = min(saved, historyRows*scanned/found)
+	if found > 0 { // one search fills one part
+		saved = min(saved, scanned*historyRows/found, scanned*historyBytes/part.bytes)
 	}
 	return saved > probeRows && c.keys < keysPerRow*saved
 }
