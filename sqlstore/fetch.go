@@ -41,7 +41,6 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 	for len(want) > 0 && maxBytes > 0 {
 		chunk := want[:min(len(want), fetchChunkRows)]
 		rows, err := v.readChunk(chunk, maxBytes)
-		v.s.mem.cache.offerAll(rows)
 
 		// The requests that are left move to the end of the chunk, and keep their order.
 		left := len(chunk)
@@ -51,6 +50,7 @@ func (v View) fetch(want []rowRequest, out []*Row, maxBytes int64) (unread []row
 				chunk[left] = chunk[i]
 				continue
 			}
+			v.s.mem.cache.addBefore(row, len(want)-len(chunk))
 			out[chunk[i].pos] = row
 			maxBytes -= row.size()
 		}
@@ -158,7 +158,7 @@ func (v View) lookUp(r *reader, query stmt, want []rowRequest, fn func(i int, co
 // floor is above the view.
 func (v View) missingRowError() error { return cmp.Or(v.checkFloor(), damagef("the row is missing")) }
 
-// fetchOne reads a row that is not in the tail, and keeps it in the row cache.
+// fetchOne reads a row that is not in the tail.
 func (v View) fetchOne(id ID, key string) (*Row, error) {
 	if row := v.s.mem.cache.get(id); row != nil {
 		return row, nil
@@ -169,7 +169,6 @@ func (v View) fetchOne(id ID, key string) (*Row, error) {
 	if _, err := v.fetch([]rowRequest{{id: id, key: key}}, out[:], noByteLimit); err != nil {
 		return nil, err
 	}
-	v.s.mem.cache.add(out[0])
 	return out[0], nil
 }
 
@@ -183,11 +182,5 @@ func (v View) Preload(keys []string, maxBytes int64) {
 		}
 	}
 
-	rows := make([]*Row, len(want))
-	_, _ = v.fetch(want, rows, min(maxBytes, v.s.cfg.CacheBytes/4))
-	for _, row := range rows {
-		if row != nil {
-			v.s.mem.cache.add(row)
-		}
-	}
+	_, _ = v.fetch(want, make([]*Row, len(want)), min(maxBytes, v.s.cfg.CacheBytes/4))
 }

@@ -299,3 +299,31 @@ func TestPreloadFillsTheCache(t *testing.T) {
 		t.Errorf("%d rows of 1000 bytes are in memory, want about 50 000 bytes", inMemory)
 	}
 }
+
+// TestARepeatedListGetsIntoAFullCache has a cache that is full of other rows.
+func TestARepeatedListGetsIntoAFullCache(t *testing.T) {
+	s := newStore(t, Config{TailBytes: -1, CacheBytes: 4 << 20})
+	fill(t, s, 30_000, 100)
+	flush(t, s)
+	list := func(from, end string) {
+		if _, err := s.View().Each(from, end, RangeOptions{}, func(*Row) error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	const middle = "/registry/things/0010000"
+	list(middle, "")
+	first := bytesReadBy(t, func() { list("", middle) })
+	if second := bytesReadBy(t, func() { list("", middle) }); second > first/10 {
+		t.Errorf("the first list has read %d bytes, and the second one %d", first, second)
+	}
+}
+
+func TestLargeChangesMakeTheIndexDear(t *testing.T) {
+	cost := searchCost{keys: 100_000, rows: 1_000_000}
+	for size, want := range map[int64]bool{100: true, 30_000: false} {
+		if got := cost.prefersIndex(&historyPart{rows: 2, bytes: 2 * size}, probeRows); got != want {
+			t.Errorf("with changes of %d bytes: got %v, want %v", size, got, want)
+		}
+	}
+}

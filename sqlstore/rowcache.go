@@ -2,6 +2,7 @@ package sqlstore
 
 import (
 	"bytes"
+	"slices"
 	"sync"
 )
 
@@ -41,6 +42,34 @@ func (c *rowCache) get(id ID) *Row {
 	}
 	e.used = true
 	return e.row
+}
+
+// getAll puts the requested rows that the cache has into out, until they have taken room bytes. It returns the other
+// requests in the memory of want, and the room that is left.
+func (c *rowCache) getAll(want []rowRequest, out []*Row, room int64) (others []rowRequest, left int64) {
+	others = want[:0]
+	for chunk := range slices.Chunk(want, indexChunk) {
+		c.mu.Lock()
+		for _, w := range chunk {
+			e := c.rows[w.id]
+			if e == nil || room <= 0 {
+				others = append(others, w)
+				continue
+			}
+			e.used = true
+			out[w.pos] = e.row
+			room -= e.row.size()
+		}
+		c.mu.Unlock()
+	}
+	return others, room
+}
+
+// addBefore adds r, unless the rows that the caller adds next would evict it, if they have about its size.
+func (c *rowCache) addBefore(r *Row, nextRows int) {
+	if int64(nextRows)*cachedSize(r) < c.maxBytes {
+		c.add(r)
+	}
 }
 
 // offer adds r with a copy of its value if the cache has room, or if the row was offered a short while ago. So rows
