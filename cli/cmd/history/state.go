@@ -203,7 +203,7 @@ const (
 	keysPerPage = 5000
 	// A page with values may always have fewValues. Larger pages, and transactions, are limited by a batchSize.
 	fewValues     = 64
-	maxPageValues = 8192
+	maxPageValues = 1024 // etcd builds the whole page in memory, even if its values turn out to be large
 	firstTxnKeys  = 8
 	maxTxnKeys    = 128     // the default of --max-txn-ops
 	maxBatchBytes = 4 << 20 // of the answer
