@@ -2,9 +2,11 @@ package cli
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -62,5 +64,39 @@ func TestWear(t *testing.T) {
 		if _, err := limpet("wear", "--endpoints", older.URL, flag); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", flag, err, want)
 		}
+	}
+}
+
+func TestWearNamesThePrefixThatExplainsMost(t *testing.T) {
+	cleanEnv(t)
+	for _, c := range []struct {
+		want, format string
+		spread       int
+		rival        string // gets a fifth of the writes
+	}{
+		{"/app/users/", "/app/users/u%d/doc", 10, "/config/flag"},
+		{"/registry/events/", "/registry/events/team-%d/web", 40, "/registry/leases/kube-system/k3s"},
+		{"session:", "session:%d", 100, "config/region"},
+	} {
+		t.Run(c.want, func(t *testing.T) {
+			at, stop := runMember(t, sim.TempDir(t))
+			defer stop()
+			client, value := connectTo(t, at), strings.Repeat("v", 1000)
+			for i := range 80 {
+				putKey(t, client, fmt.Sprintf(c.format, i%c.spread), value)
+				if i%4 == 0 {
+					putKey(t, client, c.rival, value)
+				}
+			}
+
+			got := mustRun(t, "wear", "--endpoints", at)
+			if !regexp.MustCompile(`(?m)^PREFIX .*\n` + c.want + ` `).MatchString(got) {
+				t.Errorf("want %s in the first row:\n%s", c.want, got)
+			}
+			blamed := regexp.MustCompile(`that begin with "(.*?)"`).FindAllStringSubmatch(got, -1)
+			if len(blamed) != 1 || blamed[0][1] != c.want {
+				t.Errorf("want one finding, about %s:\n%s", c.want, got)
+			}
+		})
 	}
 }

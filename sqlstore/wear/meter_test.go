@@ -59,11 +59,13 @@ func TestPrefixOf(t *testing.T) {
 	for key, want := range map[string]string{
 		"/registry/leases/kube-system/k3s":   "/registry/leases/kube-system/",
 		"/registry/minions/board1":           "/registry/minions/",
-		"/registry/cilium.io/nodes/ns/board": "/registry/cilium.io/nodes/",
+		"/registry/cilium.io/nodes/ns/board": "/registry/cilium.io/nodes/ns/",
 		"config/region":                      "config/",
 		"compact_rev_key":                    "compact_rev_key",
 		"/":                                  "/",
-		"//////":                             "////",
+		"/////////":                          "///////",
+		"session:42":                         "session:",
+		"app/user:7:name":                    "app/user:7:",
 		long + "/a":                          long,
 		"a/" + long + "/b":                   "a/",
 	} {

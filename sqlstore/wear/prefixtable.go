@@ -1,16 +1,15 @@
 package wear
 
 import (
-	"bytes"
 	"slices"
+	"strings"
 )
 
 const (
 	// blockBytes is the least that common file systems write.
 	blockBytes = 4096
-	// maxDepth parts of a key make its prefix. In Kubernetes that is /registry/RESOURCE/NAMESPACE/, or
-	// /registry/GROUP/RESOURCE/.
-	maxDepth = 3
+	// maxDepth bounds the parts of a prefix. /registry/GROUP/RESOURCE/NAMESPACE/ has four.
+	maxDepth = 6
 	// maxPrefixBytes has room for a resource and the longest namespace.
 	maxPrefixBytes = 111
 	// maxPrefixes bounds the table of the current hour. When it is full, the keptPrefixes largest stay.
@@ -37,32 +36,50 @@ func (l load) logBytes() float64 { return l.bytes + l.batches*blockBytes }
 type prefixName struct {
 	text [maxPrefixBytes]byte
 	size uint8
+	// depth is the number of parts.
+	depth uint8
 }
 
-// prefixOf returns the prefix under which a key is counted. A key that has only one part is its own prefix.
-func prefixOf(key string) (p prefixName) {
+func (p *prefixName) bytes() []byte { return p.text[:p.size] }
+
+// prefixOf returns the prefix under which a key is counted.
+func prefixOf(key string) prefixName { return prefixAt(key, maxDepth) }
+
+// parent returns p without its last part. p must not be empty.
+func (p *prefixName) parent() prefixName { return prefixAt(p.bytes(), int(p.depth)-1) }
+
+// prefixAt returns the first parts of a key, at most depth of them.
+//
+// A part ends with a slash or a colon, and the name after the last one is dropped. A key without these separators is
+// its own prefix. Its parts end with one of "-_." or before a number, so that job-7 and user42 have parents.
+func prefixAt[T string | []byte](key T, depth int) (p prefixName) {
 	key = key[:min(len(key), maxPrefixBytes)]
-	end := len(key)
-	for i, depth := 1, 0; i < len(key) && depth < maxDepth; i++ {
-		if key[i] == '/' {
+	end := 0
+	for i := 1; i < len(key) && int(p.depth) < depth; i++ {
+		if key[i] == '/' || key[i] == ':' {
 			end = i + 1
-			depth++
+			p.depth++
 		}
 	}
+
+	isFlat := end == 0
+	for i := 1; isFlat && i <= len(key) && int(p.depth) < depth; i++ {
+		if i == len(key) || endsWord(key[i-1], key[i]) {
+			end = i
+			p.depth++
+		}
+	}
+
 	p.size = uint8(copy(p.text[:], key[:end]))
 	return p
 }
 
-// depth returns the number of parts that end in a slash. p must not be empty.
-func (p *prefixName) depth() int { return bytes.Count(p.text[1:p.size], []byte{'/'}) }
-
-// parent returns p without its last part. p must not be empty.
-func (p *prefixName) parent() (parent prefixName) {
-	if i := bytes.LastIndexByte(p.text[:p.size-1], '/'); i > 0 {
-		parent.size = uint8(copy(parent.text[:], p.text[:i+1]))
-	}
-	return parent
+func endsWord(last, next byte) bool {
+	beginsNumber := isDigit(next) && !isDigit(last)
+	return beginsNumber || strings.IndexByte("-_.", last) >= 0
 }
+
+func isDigit(b byte) bool { return '0' <= b && b <= '9' }
 
 type prefixLoad struct {
 	name prefixName
@@ -77,9 +94,13 @@ func (t prefixTable) add(p prefixName, l load) { t[p] = t[p].plus(l) }
 // fold adds each prefix with at most limit logBytes to its parent, the longest first. So /jobs/1/ to /jobs/9999/
 // become /jobs/, which stays if it is above the limit.
 func (t prefixTable) fold(limit float64) {
-	for depth := maxDepth; depth >= 0; depth-- {
+	deepest := uint8(0)
+	for p := range t {
+		deepest = max(deepest, p.depth)
+	}
+	for depth := deepest; depth > 0; depth-- {
 		for p, l := range t {
-			if p.size > 0 && l.logBytes() <= limit && p.depth() == depth {
+			if p.depth == depth && l.logBytes() <= limit {
 				delete(t, p)
 				t.add(p.parent(), l)
 			}

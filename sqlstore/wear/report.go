@@ -33,7 +33,7 @@ type Layer struct {
 	Rate
 }
 
-// Prefix is what the changes of some keys cause in all layers.
+// Prefix is what the changes of some keys cause in all layers. It omits the keys of longer prefixes in the same Report.
 type Prefix struct {
 	Prefix       []byte  `json:"prefix"` // empty: all others
 	WritesPerDay float64 `json:"writes_per_day"`
@@ -93,18 +93,19 @@ func (r *Report) divide(t prefixTable, perDay float64, mayRead func([]byte) bool
 	for _, l := range t {
 		all = all.plus(l)
 	}
-	t.fold(all.logBytes() * minShare)
 	byBatches := Rate{r.roundingBytes() + r.btrfsBytes(), r.Total.SyncsPerDay - r.Layers[Snapshots].SyncsPerDay}
 	bySize := r.Total.BytesPerDay - r.Layers[Snapshots].BytesPerDay - byBatches.BytesPerDay
+	bytesOf := func(l load) float64 { return byBatches.BytesPerDay*(l.batches/all.batches) + bySize*l.bytes/all.bytes }
+
+	chooser := rowChooser{cost: bytesOf, mayRead: mayRead}
+	if mayRead != nil {
+		t.fold(all.logBytes() * minShare)
+		chooser.add(t.tree(), 0)
+	}
 	named := []Prefix{}
-	for p, l := range t {
-		prefix := bytes.Clone(p.text[:p.size])
-		if p.size == 0 || mayRead == nil || !mayRead(prefix) {
-			continue
-		}
-		batches := l.batches / all.batches
-		rate := Rate{byBatches.BytesPerDay*batches + bySize*l.bytes/all.bytes, byBatches.SyncsPerDay * batches}
-		named = append(named, Prefix{prefix, l.writes * perDay, rate})
+	for _, row := range chooser.rows {
+		rate := Rate{bytesOf(row.load), byBatches.SyncsPerDay * (row.batches / all.batches)}
+		named = append(named, Prefix{bytes.Clone(row.name.bytes()), row.writes * perDay, rate})
 	}
 	slices.SortFunc(named, largestFirst)
 	named = named[:min(len(named), maxNamed)]
@@ -248,8 +249,7 @@ func (r *Report) findings(lacksLazytime bool) []string {
 	}
 	for i, p := range r.Prefixes {
 		if share := p.BytesPerDay / total; len(p.Prefix) > 0 && (i == 0 || share >= largeShare) {
-			quoted := strings.ReplaceAll(fmt.Sprintf("%q", p.Prefix), "`", `\x60`) // in a finding, backticks mark commands
-			out = append(out, fmt.Sprintf("Keys that begin with %s cause %.0f%% of the bytes. %s", quoted, 100*share, adviceFor(p.Prefix)))
+			out = append(out, r.prefixFinding(p.Prefix, share))
 		}
 	}
 	if share := r.roundingBytes() / total; share >= largeShare {
@@ -260,6 +260,18 @@ func (r *Report) findings(lacksLazytime bool) []string {
 		out = append(out, fmt.Sprintf("Snapshots are %.0f%% of the bytes. Take fewer with --snapshot-schedule, unless --snapshot-dir is on another disk.", 100*share))
 	}
 	return out
+}
+
+func (r *Report) prefixFinding(prefix []byte, share float64) string {
+	subject := "Keys"
+	isLonger := func(p Prefix) bool { return len(p.Prefix) > len(prefix) && bytes.HasPrefix(p.Prefix, prefix) }
+	if slices.ContainsFunc(r.Prefixes, isLonger) {
+		subject = "Apart from those with their own rows, keys"
+	}
+
+	quoted := strings.ReplaceAll(fmt.Sprintf("%q", prefix), "`", `\x60`) // in a finding, backticks mark commands
+	const format = "%s that begin with %s cause %.0f%% of the bytes. %s"
+	return fmt.Sprintf(format, subject, quoted, 100*share, adviceFor(prefix))
 }
 
 func adviceFor(prefix []byte) string {
