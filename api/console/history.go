@@ -62,7 +62,7 @@ func (q *request) listVersions(v *historyView) error {
 	var before *kubeobject.Object
 	_, err = view.Changes(sqlstore.ChangesOptions{Span: sqlstore.Span{Key: v.Key, Single: true}, Limit: historyRows + 1, Values: true}, func(c *sqlstore.Change) error {
 		row, object := rowOf(c, 0), kubeobject.Read(c.Value)
-		row.Writer, before = writerOf(object, before), object
+		row.Writer, before = writerOf(c, object, before), object
 		v.Rows = append(v.Rows, row)
 		return nil
 	})
@@ -104,7 +104,7 @@ func compare(key string, before, after []byte, o viewOptions) (*difference, erro
 			oldText, newText = strings.ReplaceAll(oldText, "\r\n", "\n"), strings.ReplaceAll(newText, "\r\n", "\n")
 		}
 		d.setLines(linediff.Changes(breakLongLines(oldText), breakLongLines(newText)))
-	case d.Masked || writerOf(b.Object, nil) != "":
+	case d.Masked || b.Object.HasEntries():
 		d.Note = "The difference is in a part that is hidden: managedFields, or the values of a Secret."
 	default:
 		d.Note = "The values differ only in white space, or in how they are written."

@@ -88,15 +88,9 @@ func (q *request) previous(c *sqlstore.Change) (*sqlstore.Change, error) {
 	return before, err
 }
 
-// writerOf returns who has written an object of Kubernetes; empty if that is unknown. before may be nil.
-func writerOf(object, before *kubeobject.Object) string {
-	if object == nil {
-		return ""
-	}
-	e, ok := object.Writer(before)
-	if ok && before != nil && before.Has(e) { // a deletion, for example, or a second write within a second
-		return "last known: " + keyText(e.Manager)
-	}
+// writerOf returns who has written the object in c; empty if that is unknown. object and before may be nil.
+func writerOf(c *sqlstore.Change, object, before *kubeobject.Object) string {
+	e := kubeobject.Write{Before: before, After: object, IsCreation: c.Version == 1, UnixMilli: c.Time}.Writer()
 	if e.Subresource != "" {
 		return keyText(e.Manager + " (" + e.Subresource + ")")
 	}
@@ -145,7 +139,7 @@ func (q *request) keyPage() (*page, error) {
 		if err != nil {
 			return nil, err
 		}
-		v.Writer = writerOf(v.Value.Object, kubeobject.Read(cmp.Or(before, new(sqlstore.Change)).Value))
+		v.Writer = writerOf(k.Shown, v.Value.Object, kubeobject.Read(cmp.Or(before, new(sqlstore.Change)).Value))
 	}
 	if v.Part, err = q.number("part"); err != nil {
 		return nil, err

@@ -7,8 +7,6 @@ package kubeobject
 import (
 	"bytes"
 	"encoding/json"
-	"hash/fnv"
-	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +21,10 @@ type Object struct {
 	// Encrypted is the provider with which the value is encrypted, such as aescbc. Then nothing else is
 	// known.
 	Encrypted string
-	entries   []Entry
+
+	entries        []Entry
+	replicas       int64 // only valid for the kinds that have a scale subresource
+	isBeingDeleted bool
 }
 
 // Entry is one of an object's managedFields. It says who wrote some of the fields.
@@ -32,41 +33,13 @@ type Entry struct {
 	Operation   string    `json:"operation"`   // Apply or Update
 	Subresource string    `json:"subresource"` // such as status; empty: the object itself
 	Time        time.Time `json:"time"`
-	hash        uint64    // of the whole entry, with its fields
 }
 
-// Writer returns who wrote this version of the object, and false if it names nobody. before is the previous
-// version; nil if that is not known.
-//
-// Writer returns the newest entry that before does not have. If there is none, or before is nil, it returns
-// the newest of all entries. Times are whole seconds. If two entries have the same time, the later one in the
-// list is returned, since the order is not known.
-func (o *Object) Writer(before *Object) (Entry, bool) {
-	if before != nil {
-		if e, ok := newestEntry(slices.DeleteFunc(slices.Clone(o.entries), before.Has)); ok {
-			return e, true
-		}
-	}
-	return newestEntry(o.entries)
-}
+// HasEntries reports whether the object has managedFields. o may be nil.
+func (o *Object) HasEntries() bool { return o != nil && len(o.entries) > 0 }
 
-// Has reports whether the object has exactly this entry.
-func (o *Object) Has(e Entry) bool {
-	return slices.ContainsFunc(o.entries, func(own Entry) bool { return own.hash == e.hash })
-}
-
-// maxEntries bounds the managedFields that are read, and so the cost of Writer. Real objects have a few.
+// maxEntries bounds the managedFields that are read, and so the cost of Write.Writer. Real objects have a few.
 const maxEntries = 256
-
-// newestEntry returns the newest entry with a manager.
-func newestEntry(entries []Entry) (out Entry, ok bool) {
-	for _, e := range entries {
-		if e.Manager != "" && !e.Time.Before(out.Time) {
-			out, ok = e, true
-		}
-	}
-	return out, ok
-}
 
 const (
 	protobufPrefix  = "k8s\x00"
@@ -100,8 +73,12 @@ const (
 	typeKind       = 2
 
 	objectMeta = 1
+	objectSpec = 2
 
-	metaManagedFields = 17 // ObjectMeta
+	specReplicas = 1 // of Deployment, StatefulSet, ReplicaSet and ReplicationController
+
+	metaDeletionTimestamp = 9 // ObjectMeta
+	metaManagedFields     = 17
 
 	entryManager     = 1 // ManagedFieldsEntry
 	entryOperation   = 2
@@ -157,21 +134,34 @@ func readProtobuf(unknown []byte) *Object {
 		return nil
 	}
 	parseFields(object, func(n protowire.Number, b []byte) {
-		if n != objectMeta {
-			return
+		switch n {
+		case objectMeta:
+			parseFields(b, o.readMetaField, nil)
+		case objectSpec:
+			parseFields(b, nil, o.readSpecField)
 		}
-		parseFields(b, func(n protowire.Number, b []byte) {
-			if n == metaManagedFields && len(o.entries) < maxEntries {
-				o.entries = append(o.entries, readEntry(b))
-			}
-		}, nil)
 	}, nil)
 	return o
 }
 
+func (o *Object) readMetaField(n protowire.Number, b []byte) {
+	switch {
+	case n == metaDeletionTimestamp:
+		o.isBeingDeleted = len(b) > 0
+	case n == metaManagedFields && len(o.entries) < maxEntries:
+		o.entries = append(o.entries, readEntry(b))
+	}
+}
+
+func (o *Object) readSpecField(n protowire.Number, v uint64) {
+	if n == specReplicas {
+		o.replicas = int64(v)
+	}
+}
+
 // readEntry reads an entry from a ManagedFieldsEntry.
 func readEntry(b []byte) Entry {
-	e := Entry{hash: hashOf(b)}
+	var e Entry
 	parseFields(b, func(n protowire.Number, b []byte) {
 		switch n {
 		case entryManager:
@@ -200,12 +190,6 @@ func readTime(b []byte) time.Time {
 	return time.Unix(seconds, nanos).UTC()
 }
 
-func hashOf(b []byte) uint64 {
-	h := fnv.New64a()
-	_, _ = h.Write(b) // never fails
-	return h.Sum64()
-}
-
 // readJSON reads an object from JSON.
 func readJSON(value []byte) *Object {
 	var object struct {
@@ -213,14 +197,20 @@ func readJSON(value []byte) *Object {
 		Kind       string `json:"kind"`
 		Metadata   struct {
 			ManagedFields [maxEntries]json.RawMessage `json:"managedFields"` // further ones are skipped
+			Deleted       any                         `json:"deletionTimestamp"`
 		} `json:"metadata"`
+		Spec json.RawMessage `json:"spec"`
 	}
 	if json.Unmarshal(value, &object) != nil || object.APIVersion == "" || object.Kind == "" {
 		return nil
 	}
-	o := &Object{APIVersion: object.APIVersion, Kind: object.Kind}
+
+	var spec struct{ Replicas int64 }
+	_ = json.Unmarshal(object.Spec, &spec) // the spec of a custom resource may have any type
+	o := &Object{APIVersion: object.APIVersion, Kind: object.Kind, replicas: spec.Replicas}
+	o.isBeingDeleted = object.Metadata.Deleted != nil
 	for _, raw := range object.Metadata.ManagedFields {
-		e := Entry{hash: hashOf(raw)}
+		var e Entry
 		if raw != nil && json.Unmarshal(raw, &e) == nil {
 			o.entries = append(o.entries, e)
 		}

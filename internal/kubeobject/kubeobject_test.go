@@ -36,8 +36,8 @@ func storedObject(entries ...[]byte) []byte {
 	return message([]byte("k8s\x00"), field(1, message(field(1, []byte("v1")), field(2, []byte("ConfigMap")))), field(2, object), field(3, nil), field(4, nil))
 }
 
-// describe returns as text what Read finds in a value, and who wrote it after the value before.
-func describe(value, before []byte) string {
+// describe returns as text what Read finds in a value.
+func describe(value []byte) string {
 	o := Read(value)
 	if o == nil {
 		return "none"
@@ -45,48 +45,37 @@ func describe(value, before []byte) string {
 	if o.Encrypted != "" {
 		return "encrypted by " + o.Encrypted
 	}
-	var old *Object
-	if before != nil {
-		old = Read(before)
+	text := o.APIVersion + " " + o.Kind
+	for _, e := range o.entries {
+		text += strings.TrimSpace(fmt.Sprintf(", %s %s %d %s", e.Manager, e.Operation, e.Time.Unix(), e.Subresource))
 	}
-	e, ok := o.Writer(old)
-	if !ok {
-		return o.APIVersion + " " + o.Kind
-	}
-	return strings.TrimSpace(fmt.Sprintf("%s %s: %s %s %d %s", o.APIVersion, o.Kind, e.Manager, e.Operation, e.Time.Unix(), e.Subresource))
+	return text
 }
 
 func TestRead(t *testing.T) {
-	anna := managedField("anna", "Apply", "", 20)
-	inJSON := `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a","managedFields":[%s]},"spec":{"x":[1]}}` + "\n"
-	annaJSON := `{"manager":"anna","operation":"Apply","time":"1970-01-01T00:00:20Z","fieldsV1":{}}`
+	anna, kubelet := managedField("anna", "Apply", "", 20), managedField("kubelet", "Update", "status", 10)
+	const inJSON = `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"managedFields":[%s]},"spec":%s}` + "\n"
+	const annaJSON = `{"manager":"anna","operation":"Apply","time":"1970-01-01T00:00:20Z","fieldsV1":{}}`
 	for name, c := range map[string]struct {
-		value, before []byte
-		want          string
+		value []byte
+		want  string
 	}{
-		"protobuf":          {storedObject(managedField("bert", "Update", "", 10), anna, managedField("carl", "Update", "", 5)), nil, "v1 ConfigMap: anna Apply 20"},
-		"a subresource":     {storedObject(anna, managedField("kubelet", "Update", "status", 20)), nil, "v1 ConfigMap: kubelet Update 20 status"},
-		"no managed fields": {storedObject(), nil, "v1 ConfigMap"},
-		"no time":           {storedObject(field(17, field(1, []byte("x")))), nil, "v1 ConfigMap: x  -62135596800"},
-		"JSON":              {fmt.Appendf(nil, inJSON, `{"manager":"bert","operation":"Update","time":"1970-01-01T00:00:10Z"},`+annaJSON+`,{"manager":7}`), nil, "v1 ConfigMap: anna Apply 20"},
-		"in the same second": {
-			storedObject(managedField("a controller", "Update", "status", 20), managedField("kubectl", "Update", "", 20)), storedObject(managedField("kubectl", "Update", "", 20)),
-			"v1 ConfigMap: a controller Update 20 status",
-		},
-		"in the same second, JSON":    {fmt.Appendf(nil, inJSON, `{"manager":"new","operation":"Update","time":"1970-01-01T00:00:20Z"},`+annaJSON), fmt.Appendf(nil, inJSON, annaJSON), "v1 ConfigMap: new Update 20"},
-		"takes fields from another":   {storedObject(managedField("bert", "Apply", "", 30), managedField("anna", "Apply", "scale", 20)), storedObject(anna), "v1 ConfigMap: bert Apply 30"},
-		"the same entries":            {storedObject(anna), storedObject(anna), "v1 ConfigMap: anna Apply 20"},
-		"before it was no object":     {storedObject(anna), []byte("x"), "v1 ConfigMap: anna Apply 20"},
-		"JSON of another program":     {[]byte(`{"kind":"x"}`), nil, "none"},
-		"invalid JSON":                {[]byte(`{"apiVersion":"v1","kind":"ConfigMap"`), nil, "none"},
-		"encrypted":                   {[]byte("k8s:enc:aescbc:v1:key1:\x01\x02:"), nil, "encrypted by aescbc"},
-		"encrypted, cut":              {[]byte("k8s:enc:"), nil, "none"},
-		"empty":                       {nil, nil, "none"},
-		"a prefix":                    {[]byte("k8s\x00"), nil, "none"},
-		"text":                        {[]byte("hello"), nil, "none"},
-		"protobuf that was cut short": {storedObject(anna)[:30], nil, "none"},
+		"protobuf": {storedObject(anna, kubelet), "v1 ConfigMap, anna Apply 20, kubelet Update 10 status"},
+		"no time":  {storedObject(field(17, field(1, []byte("x")))), "v1 ConfigMap, x  -62135596800"},
+		"JSON":     {fmt.Appendf(nil, inJSON, annaJSON+`,{"manager":7}`, "{}"), "v1 ConfigMap, anna Apply 20"},
+
+		"no managed fields":           {storedObject(), "v1 ConfigMap"},
+		"replicas of another type":    {fmt.Appendf(nil, inJSON, "", `{"replicas":[1]}`), "v1 ConfigMap"},
+		"JSON of another program":     {[]byte(`{"kind":"x"}`), "none"},
+		"invalid JSON":                {[]byte(`{"apiVersion":"v1","kind":"ConfigMap"`), "none"},
+		"encrypted":                   {[]byte("k8s:enc:aescbc:v1:key1:\x01\x02:"), "encrypted by aescbc"},
+		"encrypted, cut":              {[]byte("k8s:enc:"), "none"},
+		"empty":                       {nil, "none"},
+		"a prefix":                    {[]byte("k8s\x00"), "none"},
+		"text":                        {[]byte("hello"), "none"},
+		"protobuf that was cut short": {storedObject(anna)[:30], "none"},
 	} {
-		if got := describe(c.value, c.before); got != c.want {
+		if got := describe(c.value); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
@@ -106,9 +95,9 @@ func FuzzRead(f *testing.F) {
 		if o.Kind == "" && o.Encrypted == "" {
 			t.Errorf("Read(%q) returned an object without a kind", value)
 		}
-		o.Writer(nil)
-		if e, ok := o.Writer(o); ok && e.Manager == "" {
-			t.Errorf("%q has a writer without a name, want a name or no writer", value)
+		Write{After: o}.LikelyManager()
+		if got := (Write{Before: o, After: o}).Writer(); got != (Entry{}) {
+			t.Errorf("%q has no new entry, but the writer %+v", value, got)
 		}
 	})
 }

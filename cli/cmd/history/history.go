@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/api/keyhistory"
 	"limpet/cli/cmdline"
@@ -30,8 +31,8 @@ func HistoryCommand() *cli.Command {
 		ArgsUsage: "KEY",
 		Description: "Prints one line for each change, the newest last. For Kubernetes objects, it shows who wrote\n" +
 			"them: the manager, the operation and the subresource, if there is one. limpet reads these from\n" +
-			"the newest managedFields entry that the write added. In the backup, the search for a single\n" +
-			"key stops at its creation, unless you give --limit or --since.\n\n" +
+			"the managedFields entry that the write added, and shows - if there is none. In the backup, the\n" +
+			"search for a single key stops at its creation, unless you give --limit or --since.\n\n" +
 			"    limpet history config/region\n" +
 			"    limpet history config/ --prefix --since 2h\n" +
 			"    limpet history /registry/deployments/default/web --limit 5 --output json\n\n" +
@@ -70,6 +71,9 @@ func runHistory(c *cli.Context, h *historyClient, args []string) error {
 	}
 	out := bufio.NewWriter(c.App.Writer)
 	p := &changePrinter{w: out, json: json.NewEncoder(out), asJSON: c.String("output") == "json", showValues: c.Bool("values"), showKeys: prefix}
+	if !prefix {
+		p.readBefore = func(change *keyhistory.Change) *kubeobject.Object { return h.objectBefore(c.Context, change) }
+	}
 	err := search.run(c.Context, h, p.print)
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
@@ -108,12 +112,27 @@ func (h *historyClient) firstRevisionAfter(ctx context.Context, point historyPoi
 	return from, nil
 }
 
+// objectBefore returns the object that a change has replaced. It returns nil if the member cannot provide it: the
+// writer is then found by the time of its entry, or is unknown.
+func (h *historyClient) objectBefore(ctx context.Context, c *keyhistory.Change) *kubeobject.Object {
+	if c.Before < 0 { // compacted, or a change from the backup
+		return nil
+	}
+	resp, err := h.readRange(ctx, string(c.Key), clientv3.WithRev(c.Revision-1))
+	if err != nil {
+		return nil
+	}
+	return kubeobject.Read(firstOrNil(resp.Kvs).GetValue())
+}
+
 // changePrinter prints changes as rows, or as JSON.
 type changePrinter struct {
 	w                    io.Writer
 	json                 *json.Encoder
 	asJSON               bool
 	showValues, showKeys bool
+	// readBefore returns the object before the first change. It may be nil.
+	readBefore func(*keyhistory.Change) *kubeobject.Object
 
 	count           int
 	beginsCompacted bool // whether older changes of the first key are compacted
@@ -207,10 +226,12 @@ func (p *changePrinter) print(c *keyhistory.Change) error {
 	if c.Before < 0 && before.version > 0 {
 		c.Before = before.size
 	}
-	object, writer := after.object, kubeobject.Entry{}
-	if object != nil {
-		writer, _ = object.Writer(before.object)
+	object := after.object
+	write := kubeobject.Write{Before: before.object, After: object, IsCreation: c.Version == 1, UnixMilli: c.Time}
+	if p.count == 1 && p.readBefore != nil && object.HasEntries() && !write.IsCreation {
+		write.Before = p.readBefore(c)
 	}
+	writer := write.Writer()
 	if p.asJSON {
 		return p.json.Encode(p.changeJSON(c, object, writer))
 	}

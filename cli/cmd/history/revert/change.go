@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"limpet/internal/kubeobject"
 	"limpet/internal/lazy"
 )
 
@@ -51,32 +52,20 @@ func (c *change) isEmpty() bool {
 	return c.before.content == c.after.content || !c.before.sharesKeyWith(c.after) && !c.after.sharesKeyWith(c.before)
 }
 
-// findWriter returns the manager whose entry in managedFields is new. The removal of a field leaves no such entry.
-func (c *change) findWriter() (writer string) {
+// findWriter returns the program by which the change is grouped with others.
+func (c *change) findWriter() string {
 	if c.isDeletion() && c.object().Metadata.Annotations.Hook != "" {
 		return "helm"
 	}
 	if c.isDeletion() {
 		return ""
 	}
-	justBefore := "" // a second write within a second leaves the time of its entry as it is
-	for _, m := range c.after.Metadata.ManagedFields {
-		at, _ := time.Parse(time.RFC3339, m.Time)
-		age := time.UnixMilli(c.time).Sub(at).Abs()
-		isNew := c.before == nil || !slices.Contains(c.before.Metadata.ManagedFields, m)
-		switch {
-		case m.Subresource == "scale" && c.before != nil && c.before.Spec.Replicas != c.after.Spec.Replicas:
-			return m.Manager // such an entry has no time
-		case !isNew && age <= time.Second && m.Subresource == "":
-			justBefore = m.Manager
-		case !isNew:
-		case writer != "" || age > time.Minute:
-			return "" // a revert has written old entries
-		default:
-			writer = m.Manager
-		}
+
+	write := kubeobject.Write{After: c.after.written, IsCreation: c.before == nil, UnixMilli: c.time}
+	if c.before != nil {
+		write.Before = c.before.written
 	}
-	return cmp.Or(writer, justBefore)
+	return write.LikelyManager()
 }
 
 // isHeartbeat reports whether a program has written the object again after a short time.

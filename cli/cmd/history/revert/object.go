@@ -72,6 +72,8 @@ type version struct {
 	content contentHash
 	// object is empty unless the value is a readable object of Kubernetes.
 	*object
+	// written shows who has written the object; nil unless it is readable.
+	written    *kubeobject.Object
 	encryption string // names the key with which kube-apiserver has encrypted the value; else empty
 	isUnknown  bool   // it is an object, but neither encrypted nor readable
 	// comparesVersions is true for a definition with a rule on how its objects may change.
@@ -172,6 +174,7 @@ func (r Roots) readVersion(kv *mvccpb.KeyValue) *version {
 		v.encryption = string(encryptionPrefix().Find(kv.Value))
 		if text, _, err := kubeobject.JSON(kv.Value); err == nil {
 			v.object = new(object)
+			v.written = kubeobject.Read(kv.Value)
 			// A custom resource may have one of these fields with another type. Unmarshal then skips only that.
 			_ = json.Unmarshal(text, v.object)
 			tree := contentOf(text)

@@ -29,7 +29,7 @@ type historyLine struct {
 }
 
 // writersOf returns the history of a key, and a text with its writers. Several writes in a row by the same
-// one, as kubectl sends to hand over fields, count once.
+// one count once. Updates without a writer, as kubectl sends to hand over fields, do not count.
 func writersOf(t *testing.T, ctx context.Context, c *Cluster, key string) (lines []historyLine, words string) {
 	t.Helper()
 	out, err := exec.CommandContext(ctx, c.binaries.Limpet, "history", "--endpoints", c.Store.Endpoint, "--output", "json", key).Output()
@@ -39,6 +39,9 @@ func writersOf(t *testing.T, ctx context.Context, c *Cluster, key string) (lines
 		var l historyLine
 		must(t, "read "+string(out), dec.Decode(&l))
 		lines = append(lines, l)
+		if l.Kind == "put" && l.Kubernetes != nil && l.Kubernetes.Manager == "" {
+			continue
+		}
 		word := l.Kind
 		if k := l.Kubernetes; k != nil {
 			word = strings.TrimSuffix(strings.Join([]string{l.Kind, k.Manager, k.Operation, k.Subresource}, ":"), ":")
@@ -117,7 +120,7 @@ func TestHistoryReadsRealObjects(t *testing.T) {
 	c, ctx := sharedCluster(t)
 	skipUnlessLimpet(t, c)
 	at := metav1.NewTime(time.Unix(1700000000, 0))
-	later := metav1.NewTime(at.Add(time.Minute))
+	var later metav1.Time
 	meta := metav1.ObjectMeta{
 		Name: "x", Namespace: "y", UID: "z", Labels: map[string]string{"a": "b"}, Annotations: map[string]string{"c": strings.Repeat("d", 1000)},
 		CreationTimestamp: at, Generation: 7, Finalizers: []string{"f"}, OwnerReferences: []metav1.OwnerReference{{Kind: "k", Name: "n"}},
@@ -136,15 +139,20 @@ func TestHistoryReadsRealObjects(t *testing.T) {
 		appsv1.SchemeGroupVersion.WithKind("Deployment"):    &appsv1.Deployment{ObjectMeta: meta, Spec: appsv1.DeploymentSpec{Replicas: &replicas}},
 		coordinationv1.SchemeGroupVersion.WithKind("Lease"): &coordinationv1.Lease{ObjectMeta: meta},
 	} {
-		var b bytes.Buffer
 		object.GetObjectKind().SetGroupVersionKind(kind)
-		must(t, "encode", serializer.Encode(object, &b))
 		key := "/not-of-the-registry/" + kind.Kind
-		_, err := c.Store.Client.Put(ctx, key, b.String())
-		must(t, "put", err)
+		for _, written := range []metav1.Time{at, metav1.Now()} {
+			later = written // the entry of last points to it
+			var b bytes.Buffer
+			must(t, "encode", serializer.Encode(object, &b))
+			_, err := c.Store.Client.Put(ctx, key, b.String())
+			must(t, "put", err)
+		}
+
 		lines, got := writersOf(t, ctx, c, key)
-		if got != "create:last:Update:status" || lines[0].Kubernetes.Kind != kind.Kind || lines[0].Kubernetes.Time != "2023-11-14T22:14:20Z" {
-			t.Errorf("%s: got %q, %+v", kind.Kind, got, lines[0].Kubernetes)
+		last, wantTime := lines[len(lines)-1].Kubernetes, later.UTC().Format(time.RFC3339)
+		if !strings.HasSuffix(got, " put:last:Update:status") || last.Kind != kind.Kind || last.Time != wantTime {
+			t.Errorf("%s: got %q, %+v", kind.Kind, got, last)
 		}
 	}
 }
