@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -24,7 +25,7 @@ func DiffCommand() *cli.Command {
 	return historySubcommand(cmdline.Declare(cmdline.Harmless, &cli.Command{
 		Name:      "diff",
 		Usage:     "compare the keys at two points in history",
-		ArgsUsage: "FROM TO [PREFIX]",
+		ArgsUsage: "FROM TO [PREFIX | KIND/NAME]",
 		Description: "FROM and TO are revisions, TIMEs, or now. Each key is marked + (added), - (removed) or\n" +
 			"~ (changed), with the size of its value. With --values, the command\n" +
 			"also prints the lines that differ, if both values are text. Text output indents JSON, decodes\n" +
@@ -32,10 +33,14 @@ func DiffCommand() *cli.Command {
 			"same value count as changed.\n\n" +
 			"    limpet diff 4711 now\n" +
 			"    limpet diff 2h 10m config/ --values\n" +
+			"    limpet diff 1h now deployment/web -n shop --values\n" +
 			"    limpet diff 10m now /registry/secrets/ --exit-code || echo secrets have changed\n\n" +
+			"KIND/NAME names one Kubernetes object, as in kubectl. Without --namespace, it is a PREFIX if\n" +
+			"a key begins with it at FROM or at TO.\n\n" +
 			"With --exit-code, the exit code is 0 if nothing differs, 1 if something differs, and 2 after\n" +
 			"an error.\n\n" + timeHelp,
 		Flags: historyFlags(
+			namespaceFlag(),
 			&cli.BoolFlag{Name: "values", Usage: "also print the lines that differ"},
 			&cli.BoolFlag{Name: "exit-code", Usage: "return exit code 1 if anything differs"},
 			printer.OutputFlag()),
@@ -56,26 +61,28 @@ func runDiff(c *cli.Context, h *historyClient, args []string) error {
 }
 
 func diffKeys(c *cli.Context, h *historyClient, args []string) (n int, err error) {
-	keys := prefixRange("")
-	if len(args) > 2 {
-		keys = prefixRange(args[2])
+	name, err := parseObjectName(c, strings.Join(args[2:], ""))
+	if err != nil {
+		return 0, err
 	}
-	h.needsNoMember = !slices.Contains(args[:2], "now")
-	h.cacheBytes = objectCacheBytes() // both states and their values are in the same objects
-	var states [2]*state
+	var points [2]historyPoint
 	now := time.Now()
 	for i, text := range args[:2] {
-		point, err := parseHistoryPoint(text, now)
-		if err != nil {
-			return 0, err
-		}
-		if states[i], err = h.stateAt(c.Context, point, keys); err != nil {
+		if points[i], err = parseHistoryPoint(text, now); err != nil {
 			return 0, err
 		}
 	}
+
+	h.needsNoMember = !slices.Contains(args[:2], "now")
+	h.cacheBytes = objectCacheBytes() // both states and their values are in the same objects
+	states, err := h.statesOf(c.Context, points, name)
+	if err != nil {
+		return 0, err
+	}
+
 	out := bufio.NewWriter(c.App.Writer)
 	p := diffPrinter{w: out, json: json.NewEncoder(out), asJSON: c.String("output") == "json", showValues: c.Bool("values")}
-	err = eachDifference(c.Context, states[0], states[1], keys, func(d difference) error {
+	err = eachDifference(c.Context, states[0], states[1], states[0].scope, func(d difference) error {
 		n++
 		p.count[d.sign]++
 		return p.print(d)
@@ -85,6 +92,45 @@ func diffKeys(c *cli.Context, h *historyClient, args []string) (n int, err error
 			p.count['+'], p.count['-'], p.count['~'], states[0].Revision, states[1].Revision)
 	}
 	return n, cmp.Or(err, out.Flush())
+}
+
+// statesOf returns the states whose scope is the prefix or the object that a name stands for.
+func (h *historyClient) statesOf(ctx context.Context, points [2]historyPoint, name objectName) ([2]*state, error) {
+	var ofPrefix [2]*state
+	if name.namespace == "" {
+		var err error
+		ofPrefix, err = h.statesAt(ctx, points, prefixRange(name.text))
+		if err != nil || !name.hasForm() {
+			return ofPrefix, err
+		}
+		for _, s := range ofPrefix {
+			keys := keyIterator{state: s, rest: s.scope}
+			if first, err := keys.peek(ctx); first != nil || err != nil {
+				return ofPrefix, err
+			}
+		}
+	}
+
+	key, err := h.findObject(ctx, name)
+	switch {
+	case err != nil && name.namespace != "":
+		return ofPrefix, err
+	case err != nil: // a prefix without keys is no error
+		h.note("%s is taken as a prefix, not as a Kubernetes object: %v", printer.Printable(name.text), err)
+		return ofPrefix, nil
+	case key == "":
+		return ofPrefix, nil
+	}
+	return h.statesAt(ctx, points, keyRange{key: key})
+}
+
+func (h *historyClient) statesAt(ctx context.Context, points [2]historyPoint, keys keyRange) ([2]*state, error) {
+	from, err := h.stateAt(ctx, points[0], keys)
+	if err != nil {
+		return [2]*state{}, err
+	}
+	to, err := h.stateAt(ctx, points[1], keys)
+	return [2]*state{from, to}, err
 }
 
 // difference is a key that differs between two revisions. before or after is nil if the key did not exist then.

@@ -28,18 +28,19 @@ func HistoryCommand() *cli.Command {
 	return historySubcommand(cmdline.Declare(cmdline.Harmless, &cli.Command{
 		Name:      "history",
 		Usage:     "show what happened to a key, and when",
-		ArgsUsage: "KEY",
+		ArgsUsage: "KEY | KIND/NAME",
 		Description: "Prints one line for each change, the newest last. For Kubernetes objects, it shows who wrote\n" +
 			"them: the manager, the operation and the subresource, if there is one. limpet reads these from\n" +
 			"the managedFields entry that the write added, and shows - if there is none. In the backup, the\n" +
 			"search for a single key stops at its creation, unless you give --limit or --since.\n\n" +
 			"    limpet history config/region\n" +
 			"    limpet history config/ --prefix --since 2h\n" +
-			"    limpet history /registry/deployments/default/web --limit 5 --output json\n\n" +
+			"    limpet history deployment/web -n shop --limit 5 --output json\n\n" + objectHelp +
 			"--since takes a revision or a TIME. It shows the changes from that revision on, or\n" +
 			"after that time.\n\n" + timeHelp,
 		Flags: historyFlags(
 			&cli.BoolFlag{Name: "prefix", Usage: "show changes of all keys that begin with KEY"},
+			namespaceFlag(),
 			&cli.Int64Flag{Name: "limit", Usage: "how many of the newest changes to show; 0 for all", Value: 20},
 			&cli.StringFlag{Name: "since", Usage: "only changes from this revision on, or after this TIME"},
 			&cli.BoolFlag{Name: "values", Usage: "also print values; for protobuf objects, only the changed lines"},
@@ -52,14 +53,18 @@ func runHistory(c *cli.Context, h *historyClient, args []string) error {
 	if limit < 0 || limit > keyhistory.MaxChanges {
 		return cmdline.InvalidValue("limit", strconv.Itoa(limit), fmt.Sprintf("a number up to %d, or 0 for all", keyhistory.MaxChanges))
 	}
-	search := &changeSearch{keys: keyRange{key: args[0]}, limit: limit}
-	search.toCreation = !prefix && !c.IsSet("limit") && !c.IsSet("since")
-	if prefix {
-		search.keys = prefixRange(args[0])
-	} else if args[0] == "" {
+	key := args[0]
+	if key == "" && !prefix {
 		return errors.New("KEY is empty; give a key, or --prefix for all keys")
 	}
+	name, err := parseObjectName(c, key)
+	if err != nil {
+		return err
+	}
+
 	h.needsNoMember = true
+	search := &changeSearch{keys: prefixRange(key), limit: limit}
+	search.toCreation = !prefix && !c.IsSet("limit") && !c.IsSet("since")
 	if since := c.String("since"); since != "" {
 		point, err := parseHistoryPoint(since, time.Now())
 		if err != nil {
@@ -69,16 +74,23 @@ func runHistory(c *cli.Context, h *historyClient, args []string) error {
 			return err
 		}
 	}
+	if !prefix {
+		if key, err = h.keyOf(c.Context, name); err != nil {
+			return err
+		}
+		search.keys = keyRange{key: key}
+	}
+
 	out := bufio.NewWriter(c.App.Writer)
 	p := &changePrinter{w: out, json: json.NewEncoder(out), asJSON: c.String("output") == "json", showValues: c.Bool("values"), showKeys: prefix}
 	if !prefix {
 		p.readBefore = func(change *keyhistory.Change) *kubeobject.Object { return h.objectBefore(c.Context, change) }
 	}
-	err := search.run(c.Context, h, p.print)
+	err = search.run(c.Context, h, p.print)
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
 	}
-	return p.explainOmitted(h, search, printer.Printable(args[0]), c.String("since"))
+	return p.explainOmitted(h, search, printer.Printable(key), c.String("since"))
 }
 
 // firstRevisionAfter returns the first revision to show for --since: the given one, or the first one after a

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/urfave/cli/v2"
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/api/keyhistory"
 	"limpet/cli/cmd/history/revert"
@@ -22,7 +21,6 @@ import (
 	"limpet/cli/connect"
 	"limpet/cli/printer"
 	"limpet/cli/program"
-	"limpet/internal/lazy"
 	"limpet/internal/plural"
 	"limpet/sqlstore"
 )
@@ -148,14 +146,13 @@ func (r *reverter) scopeOfRow(e *revert.Episode) revert.Scope {
 
 func (r *reverter) asJSON() bool { return r.c.String("output") == "json" }
 
-var namespaceName = lazy.Regexp(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
-
 func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 	scope := revert.Scope{Key: strings.Join(args, ""), Prefix: c.Bool("prefix"), Namespace: c.String("namespace")}
 	isUnscoped := len(args) == 0 && !scope.Prefix && !c.IsSet("namespace")
 	hasEmptyPrefix := scope.Prefix && len(args) > 0 // which means all keys
 	isUnchecked := c.Bool("yes") && !c.Bool("force") && !c.Bool("dry-run")
 	wantsList := !c.IsSet("at") && !c.IsSet("rev") && !c.Bool("yes")
+	namespaceErr := checkNamespace(c)
 	switch {
 	case isUnscoped && (c.IsSet("change") || wantsList):
 		return revert.Scope{Prefix: true}, nil
@@ -163,8 +160,8 @@ func parseScope(c *cli.Context, args []string) (revert.Scope, error) {
 		return scope, errors.New("--change replaces --namespace, unless you also name an object")
 	case c.IsSet("namespace") && (scope.Prefix || len(args) > 0 && strings.Count(scope.Key, "/") != 1):
 		return scope, errors.New("--namespace replaces KEY and --prefix; name one object as in deployment/web -n shop")
-	case c.IsSet("namespace") && !namespaceName().MatchString(scope.Namespace):
-		return scope, cmdline.InvalidValue("namespace", scope.Namespace, "the name of a namespace, such as default")
+	case namespaceErr != nil:
+		return scope, namespaceErr
 	case hasEmptyPrefix && scope.Key == "" && isUnchecked:
 		return scope, errors.New("the prefix is empty, so this would revert all keys; if you mean that, add --force")
 	case scope.Namespace == "" && scope.Key == "" && !hasEmptyPrefix:
@@ -198,49 +195,24 @@ func (r *reverter) resolveObject(point historyPoint) error {
 	if namespace == "" && r.isPlainKey(name, point) {
 		return nil
 	}
-	roots, err := r.searchRoots(point)
+	roots, err := r.h.searchRoots(ctx, r.newest, point)
 	if name == "" || err != nil {
 		r.scope.Roots = roots
 		return err
 	}
-	if namespace == "" {
-		objects, err := r.h.readRange(ctx, roots.First(), clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err != nil || objects.Count == 0 {
-			return nil
-		}
-	}
-	key, err := revert.ObjectKey(ctx, runningCluster{r.h}, roots.First(), name, namespace)
+
+	key, err := objectKey(ctx, r.newest, roots, objectName{name, namespace})
 	switch whole, isNamespace := strings.CutPrefix(key, revert.Scope{Roots: roots}.NamespaceKey()); {
 	case isNamespace:
 		r.scope = revert.Scope{Namespace: whole, Roots: roots}
 	case key != "":
 		r.scope = revert.Scope{Key: key, Roots: roots}
-	case namespace != "" && err == nil:
-		return fmt.Errorf("the kind of %s is not known; give the object's key, or pick a change from limpet revert",
-			printer.Printable(name))
 	}
 	return err
 }
 
-// searchRoots returns the root of the Kubernetes cluster in the store, now or else at point; none if there is none.
-func (r *reverter) searchRoots(point historyPoint) (revert.Roots, error) {
-	ctx := r.c.Context
-	roots, err := revert.SearchRoots(ctx, r.newest)
-	if err == nil && len(roots) == 0 && point != (historyPoint{}) {
-		var then *state
-		if then, err = r.h.stateAt(ctx, point, prefixRange("/")); err == nil {
-			roots, err = revert.SearchRoots(ctx, earlierKeys{then})
-		}
-	}
-	if len(roots) > 1 {
-		return nil, fmt.Errorf("several Kubernetes clusters use this store (%s); give a key or a --prefix",
-			printer.Printable(strings.Join(roots, ", ")))
-	}
-	return roots, err
-}
-
 func (r *reverter) isPlainKey(key string, point historyPoint) (isKnown bool) {
-	if r.scope.Prefix || strings.Count(key, "/") != 1 {
+	if r.scope.Prefix || !(objectName{text: key}).hasForm() {
 		return true
 	}
 	search := changeSearch{keys: keyRange{key: key}, limit: 1}

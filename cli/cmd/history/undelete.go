@@ -26,7 +26,7 @@ func UndeleteCommand() *cli.Command {
 	return historySubcommand(&cli.Command{
 		Name:      "undelete",
 		Usage:     "after a mistake with one key: bring back its earlier value",
-		ArgsUsage: "KEY[@REV]",
+		ArgsUsage: "KEY[@REV] | KIND/NAME[@REV]",
 		Description: "Use this if one key was deleted or overwritten, and you know its name. For a namespace, or\n" +
 			"all that a command has changed, use limpet revert. To take all data back, use limpet restore.\n\n" +
 			"Writes the value that KEY had at revision REV. If KEY was deleted at REV, it writes\n" +
@@ -36,12 +36,14 @@ func UndeleteCommand() *cli.Command {
 			"lease is not restored, so the key does not expire.\n\n" +
 			"    limpet undelete config/region\n" +
 			"    limpet undelete config/region@4711 --force\n" +
-			"    limpet undelete odd@1 --rev 4711\n\n" +
+			"    limpet undelete configmap/prices -n shop\n" +
+			"    limpet undelete odd@1 --rev 4711\n\n" + objectHelp +
 			"With --rev, the whole argument is the key. A Kubernetes object must pass the checks of\n" +
 			"limpet revert. To restore its dependent objects too, use limpet revert.\n\n" + backupHelp,
 		Flags: historyFlags(
 			&cli.StringFlag{Name: "rev", Usage: "the revision to restore; " +
 				"use this flag instead of @REV if the key itself ends with @ and a number"},
+			namespaceFlag(),
 			&cli.BoolFlag{Name: "force", Usage: "replace the value if the key exists"},
 			&cli.BoolFlag{Name: "dry-run", Usage: "only show what would be written"},
 			printer.OutputFlag()),
@@ -64,6 +66,14 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 	if err != nil {
 		return err
 	}
+	object, err := parseObjectName(c, key)
+	if err != nil {
+		return err
+	}
+	if key, err = h.keyOf(c.Context, object); err != nil {
+		return err
+	}
+
 	now, err := h.readRange(c.Context, key)
 	if err != nil {
 		return h.Explain(h.Endpoints[0], err)

@@ -60,6 +60,9 @@ func ObjectKey(ctx context.Context, now State, root, object, namespace string) (
 			try(folder, k)
 		}
 	}
+	if key != "" {
+		return key, nil
+	}
 	err = eachVersion(ctx, now, root, definitions, func(_ string, v *version) bool {
 		names := v.Spec.Names
 		if strings.HasPrefix(v.Spec.Group, group) {

@@ -66,6 +66,24 @@ func TestUndeleteDryRun(t *testing.T) {
 	wantEqual(t, "the keys", m.contents(), "a=1")
 }
 
+func TestNamespaceOfObject(t *testing.T) {
+	t.Parallel()
+	m := startMember(t)
+	const key = "/registry/configmaps/shop/prices"
+	before := fmt.Sprint(m.put("/registry/configmaps/default/prices", "the default one"))
+	m.put(key, "in the shop")
+
+	with := m.ask("history", "cm/prices", "--values", "--namespace=shop").ok()
+	wantOnlyWith(t, "in the shop", with, m.ask("history", "cm/prices", "--values").ok())
+	with = m.ask("diff", before, "now", "cm/prices", "--namespace=shop").ok()
+	wantOnlyWith(t, key, with, m.ask("diff", before, "now", "cm/prices").ok())
+
+	m.ask("del", key).ok()
+	m.ask("undelete", "cm/prices").wantFailure("default/prices")
+	m.ask("undelete", "cm/prices", "--namespace=shop").ok()
+	m.ask("get", key).ok()
+}
+
 func TestRevertKeepsNewKeys(t *testing.T) {
 	t.Parallel()
 	m := startMember(t)
