@@ -4,6 +4,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"golang.org/x/text/unicode/norm"
+
 	"limpet/sqlstore"
 )
 
@@ -53,7 +55,8 @@ func (v *prefixView) Link(route string, pairs ...any) string {
 	return link(route, append(pairs, "prefix", v.Prefix, "find", v.Find)...)
 }
 
-// containing returns a Match for the keys that contain text, with capitals or without. It is nil if text is empty.
+// containing returns a Match for the keys that contain text, in any spelling that searchForm makes equal. It is nil if
+// text is empty.
 func containing(text string) sqlstore.Match {
 	switch {
 	case text == "":
@@ -61,9 +64,13 @@ func containing(text string) sqlstore.Match {
 	case !utf8.ValidString(text): // ToLower would make all invalid bytes the same
 		return func(key string) bool { return strings.Contains(key, text) }
 	}
-	text = strings.ToLower(text)
-	return func(key string) bool { return strings.Contains(strings.ToLower(key), text) }
+	text = searchForm(text)
+	return func(key string) bool { return strings.Contains(searchForm(key), text) }
 }
+
+// searchForm returns text in lower case and in Unicode's composed form. Keyboards send é as one character, but file
+// names from macOS have an e and a combining accent.
+func searchForm(text string) string { return strings.ToLower(norm.NFC.String(text)) }
 
 // listRow is a key, one of its changes, or a folder.
 type listRow struct {

@@ -482,3 +482,16 @@ func TestTokenOfAReaderChangesNothing(t *testing.T) {
 		m.WantValue("k", "v")
 	})
 }
+
+func TestConsoleSearchIgnoresComposition(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		m := membertest.Start(t, membertest.Config(t, network))
+		spellings := []string{"caf\u00e9s", "cafe\u0301s", "CAF\u00c9S", "CAFE\u0301S"}
+		for _, key := range append(spellings, "cafes") {
+			m.Put(key, "")
+		}
+		for _, text := range spellings {
+			visit(t, m).open("/ui/keys?find="+url.QueryEscape(text)).want(200, "4 keys contain")
+		}
+	})
+}
