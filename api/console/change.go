@@ -217,9 +217,13 @@ func (q *request) editForm() (*page, error) {
 		return editPage(&change{Key: q.text("prefix"), Encoding: encodingLF}), nil
 	}
 	c, err := q.newChange("edit")
-	if err != nil || len(c.current.Value) > maxEditBytes {
-		return nil, cmp.Or(err, errTooLarge)
+	if err != nil {
+		return nil, err
 	}
+	if err := checkEditSize(c.current.Value); err != nil {
+		return nil, err
+	}
+
 	// The base is in the URL, since a browser that goes back loads the form again, and puts the old text into it.
 	if q.text("base") == "" {
 		return redirect("edit", "key", c.Key, "base", fmt.Sprint(c.Base)), nil
@@ -229,8 +233,22 @@ func (q *request) editForm() (*page, error) {
 	return editPage(c), err
 }
 
-var errTooLarge = refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. "+
-	"Use etcdctl put for larger values.", sizeText(maxEditBytes))
+// checkEditSize returns an error if a value is too large for the edit form.
+func checkEditSize(value []byte) error {
+	if len(value) <= maxEditBytes {
+		return nil
+	}
+	return refuse(http.StatusRequestEntityTooLarge, "The console edits values up to %s. "+
+		"Use etcdctl put for larger values.", sizeText(maxEditBytes))
+}
+
+// WhyNoEdit returns why the shown value is too large to edit; empty if it is not.
+func (v *keyView) WhyNoEdit() string {
+	if err := checkEditSize(v.Shown.Value); err != nil {
+		return err.Error()
+	}
+	return ""
+}
 
 func (q *request) save(form *change) (*page, error) {
 	c, err := q.newChange("edit")
@@ -238,9 +256,13 @@ func (q *request) save(form *change) (*page, error) {
 		return nil, err
 	}
 	value, err := decodeFromForm(form.Text, form.Encoding)
-	if err != nil || len(value) > maxEditBytes {
-		return nil, cmp.Or(err, errTooLarge)
+	if err != nil {
+		return nil, err
 	}
+	if err := checkEditSize(value); err != nil {
+		return nil, err
+	}
+
 	c.EditedBase = form.Base
 	c.Text, c.Encoding, c.Question, c.Answer = form.Text, form.Encoding, "Save this change?", "Save"
 	if bytes.ContainsAny(c.current.Value, "{[") && json.Valid(c.current.Value) && !json.Valid(value) {

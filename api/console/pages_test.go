@@ -495,3 +495,19 @@ func TestConsoleSearchIgnoresComposition(t *testing.T) {
 		}
 	})
 }
+
+func TestConsoleOffersOnlyEditsThatWork(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		m := membertest.Start(t, membertest.Config(t, network))
+		m.Put("k", strings.Repeat("a", 64<<10))
+		v := visit(t, m).open("/ui/key?key=k").want(200, "!etcdctl put").click("Edit").want(200)
+
+		m.Put("k", strings.Repeat("a", 200<<10))
+		for _, route := range []string{"history", "key"} {
+			v.open("/ui/"+route+"?key=k").want(200, "!>Edit<", "up to 64\u00a0KiB", "etcdctl put")
+		}
+		v.click("Delete").submit("/ui/delete", "step", "apply").want(200, "!etcdctl put")
+		v.click("Undelete").submit("/ui/restore", "step", "apply").want(200, "Saved")
+		v.open("/ui/key?key=k&rev=4").want(200, "was deleted", "!>Edit<")
+	})
+}
