@@ -37,8 +37,9 @@ var errChanged = refuse(http.StatusConflict,
 // whyLocked returns why the user cannot change a key here; empty if the user can. values are those that it has or
 // would get.
 func (q *request) whyLocked(key string, values ...[]byte) string {
+	isObject := func(value []byte) bool { return kubeobject.IsStoredAt(key, value) }
 	switch {
-	case isKubernetesKey(key) || slices.ContainsFunc(values, kubeobject.IsStored):
+	case isKubernetesKey(key) || slices.ContainsFunc(values, isObject):
 		return "Kubernetes objects are read-only here. Change them with kubectl."
 	case slices.ContainsFunc(values, func(v []byte) bool { return kubeobject.IsSecret(key, v) }):
 		return "Secrets are read-only here."

@@ -200,7 +200,8 @@ func TestConsoleProtectsKubernetes(t *testing.T) { sim.Run(t, testConsoleProtect
 
 func testConsoleProtectsKubernetes(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, membertest.Config(t, network))
-	const secret = `{"apiVersion":"v1","kind":"Secret","metadata":{"uid":"1","annotations":{"applied":"TOPSECRET"}},"data":{"pin":"TOPSECRET%d"}}`
+	const secret = `{"apiVersion":"v1","kind":"Secret",` +
+		`"metadata":{"name":"prefix","uid":"1","annotations":{"applied":"TOPSECRET"}},"data":{"pin":"TOPSECRET%d"}}`
 	v := visit(t, m)
 	for key, value := range map[string]string{"/other/prefix": secret, "/registry/secrets/a/b": "k8s\x00TOPSECRET%d"} {
 		m.Put(key, fmt.Sprintf(value, 1))
@@ -510,4 +511,27 @@ func TestConsoleOffersOnlyEditsThatWork(t *testing.T) {
 		v.click("Undelete").submit("/ui/restore", "step", "apply").want(200, "Saved")
 		v.open("/ui/key?key=k&rev=4").want(200, "was deleted", "!>Edit<")
 	})
+}
+
+func TestConsoleEditsJSONOfApplications(t *testing.T) { sim.Run(t, testConsoleEditsJSONOfApplications) }
+
+func testConsoleEditsJSONOfApplications(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	object := func(fields string) string { return `{"apiVersion":"example.com/v1","kind":"Whelk",` + fields + `}` }
+	stored := object(`"metadata":{"name":"common","uid":"1"}`)
+	v := visit(t, m)
+
+	for key, value := range map[string]string{
+		"/app/nested/common": object(`"metadata":{"name":"common"},"owner":{"uid":"1"}`),
+		"/app/copy/common":   object(`"metadata":{"name":"common","uid":"1","resourceVersion":"7"}`),
+		"/app/settings":      stored,
+	} {
+		m.Put(key, value)
+		v.open("/ui/key?key="+key).want(200, "!read-only").click("Edit")
+		v.submit("/ui/edit", "value", value+" ", "step", "apply").want(200, "Saved")
+	}
+
+	const key = "/other-prefix/example.com/whelks/common"
+	m.Put(key, stored)
+	v.open("/ui/edit?key="+key).want(403, "kubectl")
 }

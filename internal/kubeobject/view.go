@@ -2,6 +2,7 @@ package kubeobject
 
 import (
 	"bytes"
+	"encoding/json"
 	"slices"
 	"strings"
 )
@@ -13,6 +14,28 @@ const secretStart = protobufPrefix + "\n\x0c\n\x02v1\x12\x06Secret"
 // stored as JSON has no uid.
 func IsStored(value []byte) bool {
 	return Read(value) != nil && (bytes.HasPrefix(value, []byte("k8s")) || bytes.Contains(value, []byte(`"uid":`)))
+}
+
+// IsStoredAt reports whether key is the place where kube-apiserver keeps this value, below whichever prefix.
+//
+// Applications also write JSON with apiVersion and kind, and keep copies of objects. An object of kube-apiserver
+// differs from these: its key ends with its name, and it has a uid but no resourceVersion.
+func IsStoredAt(key string, value []byte) bool {
+	if !IsStored(value) {
+		return false
+	}
+	if bytes.HasPrefix(value, []byte("k8s")) { // protobuf, or encrypted
+		return true
+	}
+
+	var object struct {
+		Metadata struct{ Name, UID, ResourceVersion string }
+	}
+	if json.Unmarshal(value, &object) != nil {
+		return false
+	}
+	m := object.Metadata
+	return m.UID != "" && m.ResourceVersion == "" && strings.HasSuffix(key, "/"+m.Name)
 }
 
 // IsSecret reports whether a key or its value is that of a Secret.
