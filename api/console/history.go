@@ -99,15 +99,13 @@ func compare(key string, before, after []byte, o viewOptions) (*difference, erro
 		return d, err
 	case slices.Equal(before, after):
 		d.Note = "The value is the same."
-	case strings.TrimSuffix(oldText, "\n") != strings.TrimSuffix(newText, "\n"):
-		if (oldText == "" || strings.Contains(oldText, "\r\n")) && (newText == "" || strings.Contains(newText, "\r\n")) {
-			oldText, newText = strings.ReplaceAll(oldText, "\r\n", "\n"), strings.ReplaceAll(newText, "\r\n", "\n")
-		}
-		d.setLines(linediff.Changes(breakLongLines(oldText), breakLongLines(newText)))
+	case oldText != newText:
+		d.setLines(changedLines(oldText, newText))
 	case d.Masked || b.Object.HasEntries():
 		d.Note = "The difference is in a part that is hidden: managedFields, or the values of a Secret."
 	default:
 		d.Note = "The values differ only in white space, or in how they are written."
+		d.setRawLines(a, b)
 	}
 	return d, nil
 }
@@ -141,16 +139,13 @@ func breakLongLines(text string) string {
 
 // setLines takes the first lines of each kind, so that many removed ones do not hide all that were added.
 func (d *difference) setLines(lines []linediff.Line) {
-	if len(lines) == 0 {
-		d.Note = "The values differ only in their line ends."
-	}
 	sizes, rows := map[byte]int{}, map[byte]int{} // by sign
 	for _, l := range lines {
 		if rows[l.Sign]++; sizes[l.Sign] > partBytes/2 || rows[l.Sign] > maxDiffRows {
 			d.Note = "Only the first differences are shown."
 			continue
 		}
-		l.Text = visibleText(l.Text)
+		l.Text = visibleLine(l)
 		d.Lines = append(d.Lines, l)
 		sizes[l.Sign] += len(l.Text)
 	}

@@ -535,3 +535,29 @@ func testConsoleEditsJSONOfApplications(t *testing.T, network *sim.Network) {
 	m.Put(key, stored)
 	v.open("/ui/edit?key="+key).want(403, "kubectl")
 }
+
+func TestReviewShowsWhiteSpace(t *testing.T) { sim.Run(t, testReviewShowsWhiteSpace) }
+
+func testReviewShowsWhiteSpace(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	for _, c := range []struct{ before, after, want string }{
+		{"a", "a ", `- a|+ a\x20`},
+		{"a", "a\n", `- a|+ a\x0a`},
+		{"a\n", "b", `- a\x0a|+ b`},
+		{"a\n", "a\n\n", `+ `},
+		{"a b", "a\tb", `- a b|+ a\x09b`},
+		{"a b", "a\u00a0b", `- a b|+ a\xc2\xa0b`},
+		{"a\n", "a\r\n", `- a|+ a\x0d`},
+		{"a\r\nb\r\n", "a\r\nb\n", `- b\x0d|+ b`},
+		{"a\r\nb\r\n", "a\r\nc\r\n", `- b|+ c`},
+		{`{"a":1}`, `{"a": 1}`, `- {"a":1}|+ {"a": 1}`},
+		{`{"a":1}`, "{\"a\":1}\n", `- {"a":1}|+ {"a":1}\x0a`},
+	} {
+		m.Put("k", c.before)
+		v := visit(t, m).open("/ui/edit?key=k")
+		v.submit("/ui/edit", "value", fmt.Sprintf("%x", c.after), "encoding", "hex").want(200)
+		if got := strings.Join(v.find(`<(?:ins|del)>([^<]*)<`), "|"); got != c.want {
+			t.Errorf("%q to %q: got %q, want %q", c.before, c.after, got, c.want)
+		}
+	}
+}
