@@ -1,6 +1,8 @@
 package console
 
 import (
+	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -106,7 +108,18 @@ func (q *request) prefixView(route string) (*prefixView, error) {
 	find := unescapeKey(strings.TrimSpace(q.text("find")))
 	v.Find, v.match = escapeKey(find), containing(find)
 	v.Folders, v.Rest = crumbsOf(prefix)
-	v.base, v.Partial, v.MayAdd = len(prefix)-len(v.Rest), !q.mayReadAll(v.span), q.mayChange() && !isKubernetesKey(prefix)
+	v.base = len(prefix) - len(v.Rest)
+
+	readable := q.readable(v.span)
+	if len(readable) == 0 {
+		return nil, refuse(http.StatusForbidden, "%s may not read any key here. "+howToPermit, q.caller.User)
+	}
+	v.Partial = !q.mayReadAll(v.span)
+
+	writable := q.rules.Writable(q.caller)
+	hasWritableKey := func(part sqlstore.Span) bool { return len(intersect(part, writable)) > 0 }
+	v.MayAdd = q.mayChange() && !isKubernetesKey(prefix) && slices.ContainsFunc(readable, hasWritableKey)
+
 	from, err := q.key("from")
 	v.span.Key = max(prefix, from)
 	return v, err

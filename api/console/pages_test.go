@@ -561,3 +561,25 @@ func testReviewShowsWhiteSpace(t *testing.T, network *sim.Network) {
 		}
 	}
 }
+
+func TestConsoleSaysWhatAUserMayNotRead(t *testing.T) { sim.Run(t, testConsoleSaysWhatAUserMayNotRead) }
+
+func testConsoleSaysWhatAUserMayNotRead(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	m.Put("/other/a", "")
+	m.AddUser("ann", membertest.Permit(authpb.READWRITE, "/own/", "/own0"),
+		membertest.Permit(authpb.READ, "/read/", "/read0"), membertest.Permit(authpb.WRITE, "/write/", "/write0"))
+	m.EnableAuth()
+	v := visit(t, m).open("/ui/").submit("/ui/login", "user", "ann", "password", "pw")
+
+	for _, route := range []string{"/ui/keys", "/ui/deleted", "/ui/watch"} {
+		v.open(route+"?prefix=/other/").want(403, "ann may not read", "!New key")
+		v.open(route+"?prefix=/write/").want(403, "ann may not read", "!New key")
+		v.open(route+"?prefix=/read/").want(200, "!New key")
+		v.open(route+"?prefix=/own/").want(200, "New key")
+	}
+	for _, page := range []string{"keys", "keys?prefix=/o", "keys?find=other", "deleted"} {
+		v.open("/ui/"+page).want(200, "that ann may read.", "!There are no keys", "!No key", "New key")
+	}
+	v.open("/ui/keys?prefix=/own/").want(200, "No key begins with")
+}

@@ -21,6 +21,8 @@ const (
 	maxValueFormBytes = maxFormBytes + 6*maxEditBytes
 )
 
+const howToPermit = "root can allow it with: etcdctl role grant-permission"
+
 // request is one request to the console, with its user.
 type request struct {
 	*Console
@@ -147,14 +149,19 @@ func (q *request) readableKey() (string, error) {
 	case key == "":
 		return "", refuse(http.StatusBadRequest, "A key cannot be empty.")
 	case !q.mayRead(key):
-		return "", refuse(http.StatusForbidden, "%s may not read this key. root can allow it with: etcdctl role grant-permission", q.caller.User)
+		return "", refuse(http.StatusForbidden, "%s may not read this key. "+howToPermit, q.caller.User)
 	}
 	return key, nil
 }
 
 // readable returns the parts of span that the user may read, sorted.
-func (q *request) readable(span sqlstore.Span) (parts []sqlstore.Span) {
-	for _, r := range q.rules.Readable(q.caller) {
+func (q *request) readable(span sqlstore.Span) []sqlstore.Span {
+	return intersect(span, q.rules.Readable(q.caller))
+}
+
+// intersect returns the parts of span that are in ranges.
+func intersect(span sqlstore.Span, ranges [][2]string) (parts []sqlstore.Span) {
+	for _, r := range ranges {
 		part := sqlstore.Span{Key: max(r[0], span.Key), End: min(r[1], span.End)}
 		if part.End == "" { // one of them has no end
 			part.End = max(r[1], span.End)

@@ -38,9 +38,12 @@ var leaseFolders = []string{"/registry/leases/", "/registry/masterleases/", "/re
 
 func (q *request) watchView() (*watchView, error) {
 	prefix, err := q.prefixView("watch")
+	if err != nil {
+		return nil, err
+	}
 	v := &watchView{prefixView: prefix, ShowsLeases: q.text("leases") != ""}
 	v.HasLeases = strings.HasPrefix("/registry/", v.Prefix)
-	return v, err
+	return v, nil
 }
 
 // shows reports whether the changes of a key belong on the page.

@@ -49,14 +49,19 @@ func (r *Rules) Read(c Caller, key, end []byte) error {
 
 // Readable returns the ranges of keys that the caller may read, sorted. Each has the first key and the key after the
 // last one, which is empty if the range has no end.
-func (r *Rules) Readable(c Caller) (ranges [][2]string) {
+func (r *Rules) Readable(c Caller) [][2]string { return r.ranges(c, (*grants).readable) }
+
+// Writable is like Readable, for changing keys.
+func (r *Rules) Writable(c Caller) [][2]string { return r.ranges(c, (*grants).writable) }
+
+func (r *Rules) ranges(c Caller, of func(*grants) spans) (ranges [][2]string) {
 	if r.Admin(c) == nil {
 		return [][2]string{{}}
 	}
 	if r.users[c.User] == nil {
 		return nil
 	}
-	for _, s := range r.userGrants(c.User).read {
+	for _, s := range of(r.userGrants(c.User)) {
 		if s.open {
 			s.end = ""
 		}
