@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -63,6 +64,7 @@ type change struct {
 	Name       string
 	Base       int64 // revision of the current value; 0: the key does not exist
 	EditedBase int64 // the same when the user began to edit
+	Seen       int64 // revision of the key's newest change, which may be a deletion; 0: there is none
 	Rev        int64 // the revision to restore
 	Text       string
 	Encoding   string
@@ -86,8 +88,9 @@ func (q *request) newChange(route string) (*change, error) {
 		return nil, err
 	}
 	c := &change{Route: route, Key: q.text("key"), Name: keyText(key), current: cmp.Or(current, &sqlstore.Change{Row: sqlstore.Row{Key: key}})}
+	c.Seen = c.current.ID.Rev()
 	if !c.current.Tombstone() {
-		c.Base = c.current.ID.Rev()
+		c.Base = c.Seen
 	}
 	return c, q.checkUnlocked(key, c.current.Value)
 }
@@ -113,6 +116,10 @@ func (q *request) askOrApply(c *change, op *pb.RequestOp) (_ *page, err error) {
 	if err := q.checkUnlocked(key, value); err != nil {
 		return nil, err
 	}
+	if done, err := q.alreadyDone(c, op); done != nil || err != nil {
+		return done, err
+	}
+
 	p := &page{template: "confirm", Title: c.Question, Section: "keys", Data: c}
 	switch base := q.http.PostForm.Get("base"); {
 	case q.isPost() && base != fmt.Sprint(c.Base):
@@ -130,12 +137,47 @@ func (q *request) askOrApply(c *change, op *pb.RequestOp) (_ *page, err error) {
 	return p, err
 }
 
+// alreadyDone returns the page that confirms op, if the request repeats an answer that was carried out; else nil.
+//
+// A double click sends a form twice, and the browser shows only the second response. The history tells whether the
+// first request has succeeded: then op is the first change of the key after the one that the question has shown.
+func (q *request) alreadyDone(c *change, op *pb.RequestOp) (*page, error) {
+	if q.http.PostForm.Get("step") != "apply" || !q.http.PostForm.Has("seen") {
+		return nil, nil
+	}
+	seen, err := q.number("seen")
+	if err != nil {
+		return nil, err
+	}
+
+	key := sqlstore.Span{Key: c.current.Key, Single: true}
+	options := sqlstore.ChangesOptions{Span: key, From: seen + 1, Oldest: true, Values: true}
+	next, err := oneChange(q.cfg.Store.View(), options)
+	if err != nil || next == nil {
+		return nil, err
+	}
+
+	put := op.GetRequestPut()
+	if next.Tombstone() != (put == nil) || !bytes.Equal(next.Value, put.GetValue()) {
+		return nil, nil
+	}
+	if next.ID < c.current.ID { // the key has changed again
+		return redirect("key", "key", c.Key, "done", next.ID.Rev(), "rev", next.ID.Rev()), nil
+	}
+	return redirect("key", "key", c.Key, "done", next.ID.Rev()), nil
+}
+
 func (q *request) apply(c *change, op *pb.RequestOp) (*page, error) {
 	if q.cfg.Node.Leader() == 0 {
 		return nil, refuse(http.StatusServiceUnavailable, "The cluster has no leader, so nothing was changed.")
 	}
 	unchanged := &pb.Compare{Key: []byte(c.current.Key), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: c.Base}}
-	resp, err := q.cfg.API.TxnAs(q.http.Context(), q.caller.User, &pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Success: []*pb.RequestOp{op}})
+	txn := &pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Success: []*pb.RequestOp{op}}
+
+	// A second click cancels this request. The change may be made all the same, and must then be logged.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(q.http.Context()), q.cfg.API.RequestTimeout())
+	defer cancel()
+	resp, err := q.cfg.API.TxnAs(ctx, q.caller.User, txn)
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
 	case codes.InvalidArgument, codes.PermissionDenied, codes.ResourceExhausted, codes.FailedPrecondition, codes.DataLoss:
@@ -144,6 +186,9 @@ func (q *request) apply(c *change, op *pb.RequestOp) (*page, error) {
 		return nil, refuse(http.StatusServiceUnavailable, "The change may or may not have been made (%s). See the history of the key.", s.Message())
 	}
 	if !resp.Succeeded {
+		if done, err := q.alreadyDone(c, op); done != nil || err != nil {
+			return done, err
+		}
 		return nil, errChanged
 	}
 	q.cfg.Logger.Info("a key was changed in the console", "action", c.Route, "rev", resp.Header.Revision, "user", q.caller.User, "remote", q.http.RemoteAddr)
@@ -152,11 +197,21 @@ func (q *request) apply(c *change, op *pb.RequestOp) (*page, error) {
 
 func (q *request) delete() (*page, error) {
 	c, err := q.newChange("delete")
-	if err != nil || c.Base == 0 {
-		return nil, cmp.Or(err, refuse(http.StatusNotFound, "This key does not exist, or was deleted already."))
+	if err != nil {
+		return nil, err
 	}
+	deletion := &pb.DeleteRangeRequest{Key: []byte(c.current.Key)}
+	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: deletion}}
+
+	if c.Base == 0 {
+		if done, err := q.alreadyDone(c, op); done != nil || err != nil {
+			return done, err
+		}
+		return nil, refuse(http.StatusNotFound, "This key does not exist, or was deleted already.")
+	}
+
 	c.Question, c.Answer, c.Remarks = "Delete this key?", "Delete", []string{"You can undelete it until the next compaction."}
-	return q.askOrApply(c, &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(c.current.Key)}}})
+	return q.askOrApply(c, op)
 }
 
 // restore gives a key the value that it had at a revision or, if it was deleted then, just before.

@@ -107,6 +107,23 @@ export async function follow(page, ...names) {
 }
 
 /**
+ * Sends a form twice, as a double click does on a slow link: the member handles both requests, and the browser shows
+ * the second response. Real clicks would race with the first response.
+ * @param {Page} page
+ * @param {string} name
+ */
+export async function doubleClick(page, name) {
+  const button = page.getByRole("button", { name, exact: true });
+  await button.evaluate(async (/** @type {HTMLButtonElement} */ b) => {
+    const form = /** @type {HTMLFormElement} */ (b.form);
+    const body = new URLSearchParams([...new FormData(form, b)].map(([field, value]) => [field, String(value)]));
+    const credentials = form.elements.namedItem("code") ? "omit" : "same-origin"; // a code's cookie is lost, too
+    await fetch(form.action, { method: "POST", body, credentials, redirect: "manual" });
+  });
+  await Promise.all([page.waitForEvent("load"), button.click()]);
+}
+
+/**
  * Waits until an element has a text.
  * @param {Page} page
  * @param {string} selector

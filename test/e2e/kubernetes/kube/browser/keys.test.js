@@ -1,7 +1,7 @@
 // Reading, changing and watching ordinary keys.
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { entries, follow, named, open, see, test, ui } from "./browser.js";
+import { doubleClick, entries, follow, named, open, see, test, ui } from "./browser.js";
 import { assertStored, base64, call, put, remove, until } from "./members.js";
 
 for (const javaScriptEnabled of [true, false]) {
@@ -61,6 +61,25 @@ test("after another client's change, the question is asked again", async (page) 
   await follow(page, "Delete");
   await see(page, "#error", /changed this key in the meantime/);
   await assertStored(key, "needed");
+});
+
+test("a double click makes a change once, and reports it", async (page) => {
+  const key = "/twice";
+  await put(key, "first");
+  await open(page, ui("edit", { key }));
+  await page.getByLabel("Value").fill("second");
+  await follow(page, "Review");
+  await doubleClick(page, "Save");
+  await see(page, "main", /Saved as revision/);
+  await follow(page, "Delete");
+  await doubleClick(page, "Delete");
+  await see(page, "main", /was deleted in revision/);
+  await follow(page, "Undelete");
+  await doubleClick(page, "Restore");
+  await see(page, "main", /Saved as revision/);
+  await follow(page, "History");
+  const changes = await page.locator("#versions .badge").allInnerTexts();
+  assert.deepEqual(changes, ["created", "deleted", "changed", "created"]);
 });
 
 test("the forms return each byte of a value", async (page) => {

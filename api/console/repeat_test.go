@@ -1,0 +1,54 @@
+package console_test
+
+import (
+	"sync"
+	"testing"
+
+	"limpet/test/testbed/membertest"
+	"limpet/test/testbed/sim"
+)
+
+// tab returns another tab of the same browser, with the same page.
+func (v *visitor) tab() *visitor {
+	other := *v
+	return &other
+}
+
+func TestRepeatedChangeIsMadeOnce(t *testing.T) { sim.Run(t, testRepeatedChangeIsMadeOnce) }
+
+func testRepeatedChangeIsMadeOnce(t *testing.T, network *sim.Network) {
+	m := membertest.Start(t, membertest.Config(t, network))
+	v := visit(t, m)
+	// repeat sends the form twice at the same time, and then once more.
+	repeat := func(path, want string) {
+		t.Helper()
+		tabs := []*visitor{v.tab(), v.tab()}
+		var clicks sync.WaitGroup
+		for _, tab := range tabs {
+			clicks.Go(func() { tab.submit(path, "step", "apply") })
+		}
+		clicks.Wait()
+
+		for _, tab := range append(tabs, v.submit(path, "step", "apply")) {
+			tab.want(200, want)
+		}
+	}
+
+	v.open("/ui/edit").submit("/ui/edit", "key", "k", "value", "one")
+	repeat("/ui/edit", "Saved as revision 2")
+	v.click("Edit").submit("/ui/edit", "value", "")
+	repeat("/ui/edit", "Saved as revision 3")
+	v.click("Delete")
+	repeat("/ui/delete", "deleted in revision 4")
+	v.click("Undelete")
+	repeat("/ui/restore", "Saved as revision 5")
+
+	v.click("Edit").submit("/ui/edit", "value", "mine").tab().submit("/ui/edit", "step", "apply")
+	m.Put("k", "theirs")
+	v.submit("/ui/edit", "step", "apply").want(200, "Saved as revision 6", "an earlier version")
+	m.WantValue("k", "theirs")
+
+	v.open("/ui/edit?key=k").submit("/ui/edit", "value", "")
+	v.tab().open("/ui/delete?key=k").submit("/ui/delete", "step", "apply")
+	v.submit("/ui/edit", "step", "apply").want(409, "deleted in the meantime")
+}
