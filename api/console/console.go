@@ -170,8 +170,8 @@ func (q *request) answer(name string) (*page, error) {
 	if err := q.readForm(name == "edit"); err != nil {
 		return nil, err
 	}
-	if p := q.checkToken(loggedIn || route.anonymous); p != nil {
-		return p, nil
+	if q.isPost() && !q.hasToken(name, loggedIn || route.anonymous) {
+		return q.outdatedPage(), nil
 	}
 	if route.readsKeys {
 		if !httpmemory.ReserveAnswer(q.http, pageBytes) {

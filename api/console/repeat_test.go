@@ -1,6 +1,8 @@
 package console_test
 
 import (
+	"net/http"
+	"strings"
 	"sync"
 	"testing"
 
@@ -51,4 +53,35 @@ func testRepeatedChangeIsMadeOnce(t *testing.T, network *sim.Network) {
 	v.open("/ui/edit?key=k").submit("/ui/edit", "value", "")
 	v.tab().open("/ui/delete?key=k").submit("/ui/delete", "step", "apply")
 	v.submit("/ui/edit", "step", "apply").want(409, "deleted in the meantime")
+}
+
+func TestOlderTabLogsOut(t *testing.T) { sim.Run(t, testOlderTabLogsOut) }
+
+func testOlderTabLogsOut(t *testing.T, network *sim.Network) {
+	cfg := membertest.Config(t, network)
+	m := membertest.Start(t, cfg)
+	m.Put("k", "v")
+	m.EnableAuth()
+	v := visit(t, m)
+	logIn := func() *visitor {
+		return v.open("/ui/login").submit("/ui/login", "user", "root", "password", "pw").want(200, "Log out")
+	}
+
+	older := logIn().open("/ui/delete?key=k").tab()
+	logIn()
+	older.tab().submit("/ui/delete", "step", "apply").want(403, "earlier login", "!has ended")
+	older.tab().submit("/ui/logout").want(200, "Log in")
+	if strings.Contains(v.open("/ui/").page, "Log out") {
+		t.Error("the newer login has not ended")
+	}
+
+	m.Stop()
+	membertest.Start(t, cfg)
+	logIn()
+	foreign := older.tab()
+	foreign.header = http.Header{"Origin": {"http://other.example"}}
+	foreign.submit("/ui/logout").want(403)
+	v.open("/ui/").want(200, "Log out")
+	older.submit("/ui/logout").want(200, "Log in")
+	v.open("/ui/").want(200, "Log in")
 }

@@ -101,13 +101,18 @@ func (q *request) readForm(hasValue bool) error {
 	return nil
 }
 
-// checkToken returns nil unless a POST lacks the token of a page. Then it returns a page that gives the user's text
-// back.
-func (q *request) checkToken(loggedIn bool) *page {
-	if !q.isPost() || loggedIn && hmac.Equal([]byte(q.http.PostForm.Get("token")), []byte(q.token())) {
-		return nil
+// hasToken reports whether a POST has the token that its route needs.
+func (q *request) hasToken(route string, loggedIn bool) bool {
+	if route == "logout" { // it must work in every tab, also in one from an earlier login or an earlier process
+		return true
 	}
-	return &page{template: "outdated", Title: "Nothing was changed", status: http.StatusForbidden, Data: &change{Key: q.text("key"), Text: q.text("value")}}
+	return loggedIn && hmac.Equal([]byte(q.http.PostForm.Get("token")), []byte(q.token()))
+}
+
+// outdatedPage refuses a form, and gives the user's text back.
+func (q *request) outdatedPage() *page {
+	form := &change{Key: q.text("key"), Text: q.text("value")}
+	return &page{template: "outdated", Title: "Nothing was changed", status: http.StatusForbidden, Data: form}
 }
 
 func (q *request) text(name string) string { return q.http.Form.Get(name) }

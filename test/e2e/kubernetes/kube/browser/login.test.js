@@ -56,6 +56,16 @@ test("a login leads to the page that was asked for, is not valid elsewhere, and 
   await see(page, "h1", /Log in/);
 });
 
+test("Log out in an older tab ends the current login", async (page) => {
+  await logIn(page, ui("keys"));
+  const newer = await page.context().newPage();
+  await logIn(newer, ui("login"), "root");
+  await follow(page, "Log out");
+  await see(page, "h1", /Log in/);
+  await newer.reload();
+  await see(newer, "h1", /Log in/);
+});
+
 test("a user sees and changes only what the roles allow", async (page) => {
   await logIn(page, ui("keys"));
   await see(page, "#keys tbody", /^\/team\/\s+2 keys\s+\d+ B\s*$/);
