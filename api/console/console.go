@@ -170,7 +170,7 @@ func (q *request) answer(name string) (*page, error) {
 	if err := q.readForm(name == "edit"); err != nil {
 		return nil, err
 	}
-	if q.isPost() && !q.hasToken(name, loggedIn || route.anonymous) {
+	if q.isPost() && !q.hasToken(name, loggedIn) {
 		return q.outdatedPage(), nil
 	}
 	if route.readsKeys {

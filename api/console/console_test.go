@@ -200,12 +200,13 @@ func TestCodesAndTheirLoginsEnd(t *testing.T) {
 		var code loginCode
 		replaced, current := code.renew(), code.renew()
 		typed := strings.NewReplacer("-", " ", "o", "0", "i", "1").Replace(strings.ToLower(current))
-		if code.redeem(replaced) || code.redeem("") || !code.redeem(typed) || code.redeem(current) || code.redeem("") {
+		redeem := func(text string) bool { return code.redeem(text, codeSender{}) }
+		if redeem(replaced) || redeem("") || !redeem(typed) || redeem(current) || redeem("") {
 			t.Error("want only the newest code to be accepted, and only once")
 		}
 		late := code.renew()
 		time.Sleep(CodeLife + time.Second)
-		if code.redeem(late) {
+		if redeem(late) {
 			t.Errorf("a code has lasted longer than %v", CodeLife)
 		}
 
@@ -221,6 +222,25 @@ func TestCodesAndTheirLoginsEnd(t *testing.T) {
 		time.Sleep(time.Second)
 		if s.user(id, "10.0.0.2", rules) != "" {
 			t.Errorf("a login has lasted longer than %v", maxCodeAge)
+		}
+	})
+}
+
+func TestOnlyItsFormRepeatsACode(t *testing.T) {
+	testtime.Simulate(t, func(t *testing.T) {
+		var code loginCode
+		text := code.renew()
+		first := codeSender{"10.0.0.2", "a"}
+		if !code.redeem(text, first) || !code.redeem(text, first) {
+			t.Error("a double click was refused")
+		}
+		if code.redeem(text, codeSender{"10.0.0.2", "b"}) || code.redeem(text, codeSender{"10.0.0.3", "a"}) {
+			t.Error("another form or another address has used the code again")
+		}
+
+		time.Sleep(codeRepeatTime + time.Second)
+		if code.redeem(text, first) {
+			t.Error("the form has used the code again after the time for a double click")
 		}
 	})
 }

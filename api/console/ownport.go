@@ -18,14 +18,22 @@ const (
 	CodeLife = 10 * time.Minute
 	// codeLength gives 60 bits. So a code cannot be guessed in its life, and wrong ones need not lock anybody out.
 	codeLength = 12
+	// codeRepeatTime is how long the form that has used a code may send it again. A double click does that, and the
+	// browser then drops the first response with its cookie.
+	codeRepeatTime = 10 * time.Second
 )
 
 // loginCode is the one code that is valid. All methods may be called concurrently.
 type loginCode struct {
-	mu   sync.Mutex // guards text and made
-	text string     // empty: there is none
-	made time.Time
+	mu     sync.Mutex // guards the other fields
+	text   string     // empty: there is none
+	made   time.Time
+	used   time.Time // zero until the code is redeemed
+	usedBy codeSender
 }
+
+// codeSender identifies one login form in one browser.
+type codeSender struct{ address, form string }
 
 // codeTypos removes what only groups a code, and replaces digits that no code has by similar letters.
 var codeTypos = strings.NewReplacer("-", "", " ", "", "0", "O", "1", "I", "8", "B")
@@ -35,18 +43,24 @@ func (c *loginCode) renew() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.text, c.made = rand.Text()[:codeLength], time.Now()
+	c.used = time.Time{}
 	return c.text[:4] + "-" + c.text[4:8] + "-" + c.text[8:]
 }
 
-// redeem reports whether typed is the code. It returns true only once.
-func (c *loginCode) redeem(typed string) bool {
+// redeem reports whether typed is the code. After the first success, it accepts only a repetition of that request.
+func (c *loginCode) redeem(typed string, from codeSender) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	isSame := subtle.ConstantTimeCompare([]byte(codeTypos.Replace(strings.ToUpper(typed))), []byte(c.text)) == 1
 	if !isSame || c.text == "" || time.Since(c.made) > CodeLife {
 		return false
 	}
-	c.text = ""
+
+	if !c.used.IsZero() {
+		return from.form != "" && from == c.usedBy && time.Since(c.used) <= codeRepeatTime
+	}
+	c.used = time.Now()
+	c.usedBy = from
 	return true
 }
 

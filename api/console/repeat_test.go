@@ -2,6 +2,7 @@ package console_test
 
 import (
 	"net/http"
+	"net/http/cookiejar"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,14 @@ import (
 func (v *visitor) tab() *visitor {
 	other := *v
 	return &other
+}
+
+// withoutCookies returns a tab with the same page, as if no answer had arrived since the page was opened.
+func (v *visitor) withoutCookies() *visitor {
+	other := v.tab()
+	jar, _ := cookiejar.New(nil)
+	other.client = &http.Client{Jar: jar, Transport: v.client.Transport}
+	return other
 }
 
 func TestRepeatedChangeIsMadeOnce(t *testing.T) { sim.Run(t, testRepeatedChangeIsMadeOnce) }
@@ -84,4 +93,24 @@ func testOlderTabLogsOut(t *testing.T, network *sim.Network) {
 	v.open("/ui/").want(200, "Log out")
 	older.submit("/ui/logout").want(200, "Log in")
 	v.open("/ui/").want(200, "Log in")
+}
+
+func TestRepeatedLoginSucceeds(t *testing.T) {
+	p := startOwnPort(t, "127.0.0.1")
+	p.AddUser("ann")
+	p.EnableAuth()
+	for _, kind := range []string{"code", "password"} {
+		v, stranger := p.visit("https", "127.0.0.1"), p.visit("https", "127.0.0.1")
+		form := []string{"user", "ann", "password", "pw"}
+		if kind == "code" {
+			form = []string{"code", p.access().Code}
+		}
+
+		v.open("/ui/wear").tab().submit("/ui/login", form...).want(200, "Disk wear")
+		v.tab().submit("/ui/login", form...).want(200, "Disk wear")
+		v.withoutCookies().submit("/ui/login", form...).want(200, "Disk wear")
+		if kind == "code" {
+			stranger.open("/ui/").submit("/ui/login", form...).want(403, "already used")
+		}
+	}
 }

@@ -103,10 +103,14 @@ func (q *request) readForm(hasValue bool) error {
 
 // hasToken reports whether a POST has the token that its route needs.
 func (q *request) hasToken(route string, loggedIn bool) bool {
-	if route == "logout" { // it must work in every tab, also in one from an earlier login or an earlier process
+	sent := []byte(q.http.PostForm.Get("token"))
+	switch route {
+	case "logout": // it must work in every tab, also in one from an earlier login or an earlier process
 		return true
+	case "login": // the first of two clicks may have begun a session
+		return hmac.Equal(sent, []byte(q.sessions.loginToken(q.http.Host)))
 	}
-	return loggedIn && hmac.Equal([]byte(q.http.PostForm.Get("token")), []byte(q.token()))
+	return loggedIn && hmac.Equal(sent, []byte(q.token()))
 }
 
 // outdatedPage refuses a form, and gives the user's text back.

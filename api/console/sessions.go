@@ -106,8 +106,15 @@ func (s *sessions) user(id, address string, rules *auth.Rules) string {
 
 // token returns what the forms of a page must send back. It differs between users with different rights.
 func (q *request) token() string {
-	mac := hmac.New(sha256.New, []byte(q.sessions.secret))
-	_, _ = fmt.Fprintf(mac, "%q %q %q %t", q.http.Host, q.caller.User, q.session, q.mayChange()) // a hash returns no error
+	return q.sessions.sign(fmt.Sprintf("%q %q %q %t", q.http.Host, q.caller.User, q.session, q.mayChange()))
+}
+
+// loginToken returns the token of the login form, which does not depend on the current login.
+func (s *sessions) loginToken(host string) string { return s.sign(fmt.Sprintf("login %q", host)) }
+
+func (s *sessions) sign(text string) string {
+	mac := hmac.New(sha256.New, []byte(s.secret))
+	_, _ = mac.Write([]byte(text)) // a hash returns no error
 	return fmt.Sprintf("%x", mac.Sum(nil)[:16])
 }
 
@@ -127,12 +134,16 @@ func (q *request) cookie(id string) *http.Cookie {
 
 type loginForm struct {
 	Next, User, Error string
-	Plain             bool // the password or the code would cross a network without TLS
-	Code, Password    bool // which of them are accepted
+	Token             string
+	ID                string // random; it tells a form that is sent twice from another one with the same code
+	Plain             bool   // the password or the code would cross a network without TLS
+	Code, Password    bool   // which of them are accepted
 }
 
 func (q *request) logIn() (*page, error) {
 	form := &loginForm{Next: ops.ConsolePath, User: q.http.PostFormValue("user"), Code: q.ownPort}
+	form.Token = q.sessions.loginToken(q.http.Host)
+	form.ID = rand.Text()
 	form.Password, form.Plain = q.rules.Enabled(), q.http.TLS == nil && !isLoopbackHost(crosssite.Host(q.http))
 	if u, err := url.Parse(q.text("next")); err == nil {
 		if r := strings.TrimPrefix(u.Path, ops.ConsolePath); strings.Trim(r, "abcdefghijklmnopqrstuvwxyz") == "" {
@@ -179,7 +190,8 @@ func (q *request) checkPassword() (session, *refusal) {
 }
 
 func (q *request) checkCode() (session, *refusal) {
-	if !q.code.redeem(q.http.PostFormValue("code")) {
+	from := codeSender{address: q.boundAddress(), form: q.http.PostFormValue("form")}
+	if !q.code.redeem(q.http.PostFormValue("code"), from) {
 		return session{}, &refusal{http.StatusForbidden, "This code is wrong, expired or already used. Get a new one."}
 	}
 	q.cfg.Logger.Info("a browser has logged in to the console with a code", "remote", q.http.RemoteAddr)

@@ -1,6 +1,6 @@
 // Users and roles. This script leaves authentication on.
 import assert from "node:assert/strict";
-import { assertAccessible, entries, follow, named, open, see, test, ui } from "./browser.js";
+import { assertAccessible, doubleClick, entries, follow, named, open, see, test, ui } from "./browser.js";
 import { base64, call, put, remove, until } from "./members.js";
 
 const password = "pass wörd&=";
@@ -54,6 +54,14 @@ test("a login leads to the page that was asked for, is not valid elsewhere, and 
   await follow(page, "Log out");
   await page.goBack();
   await see(page, "h1", /Log in/);
+});
+
+test("a double click logs in", async (page) => {
+  await open(page, ui("keys"));
+  await page.getByLabel("User").fill("ada");
+  await page.getByLabel("Password").fill(password);
+  await doubleClick(page, "Log in");
+  await see(page, "h1", /^Keys$/);
 });
 
 test("Log out in an older tab ends the current login", async (page) => {

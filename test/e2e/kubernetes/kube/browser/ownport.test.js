@@ -1,6 +1,6 @@
 // The port of --ui-address, while authentication is off.
 import assert from "node:assert/strict";
-import { assertAccessible, follow, open, phone, see, test } from "./browser.js";
+import { assertAccessible, doubleClick, follow, open, phone, see, test } from "./browser.js";
 import { assertStored, limpetConsole, put } from "./members.js";
 
 const options = { ignoreHTTPSErrors: true, viewport: phone };
@@ -27,6 +27,12 @@ test("the link of limpet console logs in once", async (page) => {
   await follow(page, "Log in with the code");
   await see(page, "#error", /already used/);
   await assertAccessible(page);
+}, options);
+
+test("a double click with a code logs in", async (page) => {
+  await open(page, (await newLink()).url);
+  await doubleClick(page, "Log in with the code");
+  await see(page, "#verdict", /cluster/);
 }, options);
 
 test("an address without https and a typed code are enough to change a key", async (page) => {
