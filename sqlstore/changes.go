@@ -21,6 +21,7 @@ type ChangesOptions struct {
 	Match  Match // selects among the keys of Span; nil: all
 	From   int64 // lowest revision
 	After  ID    // only changes with a higher ID
+	Before ID    // only changes with a lower ID; 0: no bound
 	Limit  int   // highest number of changes; must be above 0
 	Oldest bool  // if there are more than Limit, return the oldest instead of the newest
 	Values bool  // return values

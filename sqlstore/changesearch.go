@@ -29,6 +29,9 @@ func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dro
 		limit: c.Limit, oldest: c.Oldest, floor: floor,
 		ids: idRange{max(c.After+1, MakeID(c.From, 0)), MakeID(v.rev+1, 0)},
 	}
+	if c.Before != 0 {
+		search.ids.to = min(search.ids.to, c.Before)
+	}
 
 	for from, more := c.Span.Key, true; more; {
 		more = false

@@ -174,15 +174,22 @@ func (q *request) answer(name string) (*page, error) {
 		return q.outdatedPage(), nil
 	}
 	if route.readsKeys {
-		if !httpmemory.ReserveAnswer(q.http, pageBytes) {
-			return nil, httpmemory.ErrNoMemory
-		}
-		if !wait.Send(q.http.Context().Done(), q.busy, struct{}{}) {
-			return nil, q.http.Context().Err()
-		}
-		defer func() { <-q.busy }()
+		return q.serveKeys(route.serve)
 	}
 	return route.serve(q)
+}
+
+// serveKeys calls serve when there is memory for a page with keys.
+func (q *request) serveKeys(serve func(*request) (*page, error)) (*page, error) {
+	if !httpmemory.ReserveAnswer(q.http, pageBytes) {
+		return nil, httpmemory.ErrNoMemory
+	}
+	if !wait.Send(q.http.Context().Done(), q.busy, struct{}{}) {
+		return nil, q.http.Context().Err()
+	}
+	defer func() { <-q.busy }()
+
+	return serve(q)
 }
 
 // refusal is an error whose text is meant for the user.

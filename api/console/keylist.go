@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// pageRows is the number of keys and folders on a page.
+	// pageRows is the number of keys, folders or changes on a page. console.js has the same number.
 	pageRows = 100
 	// pageSizeReads is about how many sizes of values are read for the folders of a page. A folder may use half of
 	// those that are left, and at least minSizeReads. If it has more keys, its bytes are estimated.
@@ -77,7 +77,8 @@ func searchForm(text string) string { return strings.ToLower(norm.NFC.String(tex
 // listRow is a key, one of its changes, or a folder.
 type listRow struct {
 	Name, Ref string
-	Keys      int64 // in a folder; 0 for a key
+	Keys      int64       // in a folder; 0 for a key
+	ID        sqlstore.ID // of the change
 	Revision  int64
 	Time      int64
 	Size      int64  // of the value, or of all in a folder; negative if it is unknown
@@ -93,6 +94,7 @@ func rowOf(c *sqlstore.Change, base int) listRow {
 		base = 0
 	}
 	r := listRow{Name: keyText(c.Key[base:]), Ref: keyRef(&c.Row), Revision: c.ID.Rev(), Time: c.Time, Size: c.Size, Leased: c.Lease != 0, Action: "changed"}
+	r.ID = c.ID
 	switch c.Version {
 	case 0:
 		r.Action = "deleted"

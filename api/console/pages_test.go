@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -311,18 +312,20 @@ func testConsoleWatch(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, membertest.Config(t, network))
 	m.Put("/w/before", "")
 	v := visit(t, m).open("/ui/watch?prefix=/w/").want(200, "before")
-	next := func() *visitor { return v.open(v.find(`data-next="([^"]*)"`)[0]) }
 	m.Put("/elsewhere", "")
 	m.Put("/w/after", "")
-	next().want(200, ">after<", "!before", "!elsewhere")
-	var puts pb.TxnRequest
-	for i := range 60 {
-		puts.Success = append(puts.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, "/w/", i)}}})
-	}
-	if _, err := m.KV.Txn(t.Context(), &puts); err != nil {
-		t.Fatal(err)
-	}
-	next().want(200, ">59<", "10 more changes", "!>after<")
+	v.nextEvents().want(200, ">after<", "!>before<", "!elsewhere")
+
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		time.Sleep(time.Second)
+		m.Put("/elsewhere", "")
+		time.Sleep(5 * time.Second)
+		m.Put("/w/awaited", "")
+	})
+	v.nextEvents().want(200, ">awaited<", "!>after<")
+	v.open("/ui/watch?before=x").want(400)
 }
 
 func TestWearPageNeedsAnEnduranceForOtherDisks(t *testing.T) {
@@ -409,15 +412,14 @@ func TestConsoleWatchHidesLeases(t *testing.T) { sim.Run(t, testConsoleWatchHide
 func testConsoleWatchHidesLeases(t *testing.T, network *sim.Network) {
 	m := membertest.Start(t, membertest.Config(t, network))
 	v := visit(t, m).open("/ui/watch").want(200, "!Leases")
-	next := func() *visitor { return v.open(v.find(`data-next="([^"]*)"`)[0]) }
 	m.Put("/registry/pods/shop/crab", "")
 	for range 60 {
 		m.Put("/registry/leases/kube-node-lease/board1", "")
 	}
-	next().want(200, "crab", "!board1", "!not shown")
+	v.nextEvents().want(200, "crab", "!board1")
 	v.open("/ui/watch").want(200, "crab", "!kube-node-lease").click("Show Leases").want(200, "kube-node-lease")
 	m.Put("/registry/masterleases/10.0.0.1", "")
-	next().want(200, "masterleases")
+	v.nextEvents().want(200, "masterleases")
 	v.open("/ui/watch?prefix=/registry/leases/").want(200, "kube-node-lease")
 }
 

@@ -3,7 +3,9 @@ package console
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,24 +13,25 @@ import (
 	"limpet/sqlstore"
 )
 
+// Each list of changes comes from the history, in the order of the changes' IDs. It has the newest pageRows changes
+// within its bounds, and links to the older ones. A watcher only tells when a live page needs its next list.
+
 const (
-	// maxEvents is the number of changes in one answer. Of more, the newest are shown and the others counted.
-	maxEvents = 50
 	// eventsTimeout is how long a request waits for a change. Proxies end requests that are silent for longer.
 	eventsTimeout = 20 * time.Second
-	// gatherTimeout bounds the time for the changes after the first one.
-	gatherTimeout = time.Second
-	// maxBacklog is the number of revisions by which a page may be behind. Beyond that it skips them, so that
-	// looking at a busy cluster does not slow it down.
+	// maxBacklog is the number of revisions that a watcher may have to read. A page that is further behind is answered
+	// without waiting, so that looking at a busy cluster does not slow it down.
 	maxBacklog = 5000
 )
 
 // watchView has changes of keys, the newest first.
 type watchView struct {
 	*prefixView
-	Revision int64 // the changes are known up to here
-	Omitted  int64 // changes before Rows that are not shown
-	Skipped  int64 // revisions before Rows that were not looked at
+	After    int64       // Rows have only higher revisions, since the browser has the others; 0: no bound
+	Before   sqlstore.ID // Rows have only lower IDs; 0: no bound, and the page is live
+	Revision int64       // the changes are known up to here
+	Older    sqlstore.ID // Before of the next page; 0: no change within the bounds is left out
+	Floor    int64
 	// HasLeases is set if Leases of Kubernetes are below the prefix. They are hidden unless ShowsLeases is set.
 	HasLeases, ShowsLeases bool
 }
@@ -55,111 +58,111 @@ func (v *watchView) shows(key string) bool {
 	return v.match == nil || v.match(key)
 }
 
-// watchPage shows the newest changes. console.js adds later ones with nextEvents.
+// watchPage shows the newest changes, or those before the parameter before. console.js adds later ones to the newest
+// with nextEvents.
 func (q *request) watchPage() (*page, error) {
 	v, err := q.watchView()
 	if err != nil {
 		return nil, err
 	}
+	if err := v.readBounds(q); err != nil {
+		return nil, err
+	}
+
 	view := q.cfg.Store.View()
 	v.Revision = view.Rev()
+	v.Floor = q.cfg.Store.Floor()
+	if v.After < v.Floor || v.After > v.Revision { // the history does not continue the browser's list
+		v.After = 0
+	}
 	if v.HasLeases { // a cluster without Kubernetes gets no remark about them
 		first, _ := q.firstKey(view, prefixSpan("/registry/"), nil)
 		v.HasLeases = first != nil
 	}
+
 	for _, part := range q.readable(v.span) {
-		newest := sqlstore.ChangesOptions{Span: part, Match: v.shows, Limit: maxEvents}
-		_, err := view.Changes(newest, func(c *sqlstore.Change) error {
-			v.Rows = append(v.Rows, rowOf(c, v.base))
-			return nil
-		})
-		if err != nil {
+		if err := v.addChanges(view, part); err != nil {
 			return nil, err
 		}
-		slices.SortStableFunc(v.Rows, func(a, b listRow) int { return cmp.Compare(b.Revision, a.Revision) })
-		v.Rows = v.Rows[:min(len(v.Rows), maxEvents)]
 	}
-	return &page{template: "watch", Title: "Watch", Section: "keys", Live: true, Data: v}, nil
+	if len(v.Rows) > pageRows {
+		v.Rows = v.Rows[:pageRows]
+		v.Older = v.Rows[pageRows-1].ID
+	}
+
+	return &page{template: "watch", Title: "Watch", Section: "keys", Live: v.Before == 0, Data: v}, nil
 }
 
-// nextEvents waits for changes after a revision.
+// readBounds sets After and Before from the parameters.
+func (v *watchView) readBounds(q *request) error {
+	before, err := strconv.ParseUint(cmp.Or(q.text("before"), "0"), 10, 63)
+	if err != nil {
+		return refuse(http.StatusBadRequest, "before is %.40q, which is not the ID of a change.", q.text("before"))
+	}
+	v.Before = sqlstore.ID(before)
+
+	v.After, err = q.number("after")
+	return err
+}
+
+// addChanges merges the changes of a span into Rows. It keeps one row more than a page has, which shows that there
+// are older ones.
+func (v *watchView) addChanges(view sqlstore.View, span sqlstore.Span) error {
+	const limit = pageRows + 1
+	newest := sqlstore.ChangesOptions{Span: span, Match: v.shows, From: v.After + 1, Before: v.Before, Limit: limit}
+	_, err := view.Changes(newest, func(c *sqlstore.Change) error {
+		v.Rows = append(v.Rows, rowOf(c, v.base))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(v.Rows, func(a, b listRow) int { return cmp.Compare(b.ID, a.ID) })
+	v.Rows = v.Rows[:min(len(v.Rows), limit)]
+	return nil
+}
+
+// nextEvents waits for a change after the parameter after, and then answers as watchPage does.
 func (q *request) nextEvents() (*page, error) {
 	v, err := q.watchView()
 	if err != nil {
 		return nil, err
 	}
-	after, err := q.number("after")
-	if err != nil {
+	if err := v.readBounds(q); err != nil {
 		return nil, err
 	}
-	v.Revision = after
-	rules := q.rules
-	if now := q.cfg.Store.Rev(); after < q.cfg.Store.Floor() || after < now-maxBacklog || after > now {
-		v.Revision = min(now, max(now-maxEvents, q.cfg.Store.Floor(), 1))
-		v.Skipped = max(v.Revision-after, 0)
+
+	backlog := q.cfg.Store.Rev() - v.After
+	canContinue := v.After >= q.cfg.Store.Floor() && backlog >= 0
+	if q.text("wait") != "false" && canContinue && backlog <= maxBacklog {
+		if err := q.awaitChange(v); err != nil {
+			return nil, err
+		}
 	}
-	if err := q.gather(v, q.text("wait") != "false" && v.Skipped == 0); err != nil {
-		return nil, err
+
+	if !q.identify() { // the login or its permissions may have changed meanwhile
+		return redirect("login"), nil
 	}
-	if !q.identify() || q.rules != rules { // the permissions have changed meanwhile; the page asks again
-		v.Rows, v.Revision, v.Omitted, v.Skipped = nil, after, 0, 0
-	}
-	slices.Reverse(v.Rows)
-	for i := range v.Rows {
-		moment, _ := q.cfg.Store.FirstChange(v.Rows[i].Revision) // without it, the row has no time
-		v.Rows[i].Time = moment.Time
-	}
-	return &page{template: "events", Data: v}, nil
+	return q.serveKeys((*request).watchPage)
 }
 
-// gather adds the changes after v.Revision to v, up to the present. With wait, it first waits for one.
-func (q *request) gather(v *watchView, wait bool) error {
+// awaitChange returns when the page may have a change after v.After, or after eventsTimeout.
+func (q *request) awaitChange(v *watchView) error {
+	ctx, cancel := context.WithTimeout(q.http.Context(), eventsTimeout)
+	defer cancel()
 	stream := q.cfg.Hub.NewStream()
 	defer stream.Close()
-	// It starts one revision early, since a watcher of the future gets no progress.
-	request := watch.Request{Span: v.span, Start: max(v.Revision, 1), Pieces: true}
-	if err := stream.Watch(q.http.Context(), request); err != nil {
+	if err := stream.Watch(ctx, watch.Request{Span: v.span, Start: v.After + 1, Pieces: true}); err != nil {
 		return err
 	}
-	waiting, cancel := context.WithTimeout(q.http.Context(), eventsTimeout)
-	defer cancel()
-	for wait && len(v.Rows) == 0 && q.addEvents(waiting, stream, v) {
-	}
-	stream.RequestProgress()
-	gathering, cancel := context.WithTimeout(q.http.Context(), gatherTimeout)
-	defer cancel()
-	for q.addEvents(gathering, stream, v) {
-	}
-	return nil
-}
 
-// addEvents adds the next response of a stream to v, and reports whether more may follow.
-func (q *request) addEvents(ctx context.Context, stream *watch.Stream, v *watchView) bool {
-	resp, err := stream.Next(ctx, nil)
-	if err != nil || resp.Canceled {
-		return false
-	}
-	if resp.ID == -1 { // the progress that was requested
-		v.Revision = max(v.Revision, resp.Rev)
-		return false
-	}
-	known := v.Revision
-	q.addRows(v, resp.Events, known)
-	for resp.More != 0 && stream.Read(q.http.Context(), &resp, resp.More) == nil {
-		q.addRows(v, resp.Events, known)
-	}
-	return ctx.Err() == nil
-}
-
-// addRows adds the events after revision known to v.
-func (q *request) addRows(v *watchView, events []watch.Event, known int64) {
-	for _, e := range events {
-		v.Revision = max(v.Revision, e.Row.ID.Rev())
-		if e.Row.ID.Rev() <= known || !q.mayRead(e.Row.Key) || !v.shows(e.Row.Key) {
-			continue
-		}
-		if v.Rows = append(v.Rows, rowOf(&sqlstore.Change{Row: *e.Row, Size: int64(len(e.Row.Value))}, v.base)); len(v.Rows) > maxEvents {
-			v.Rows, v.Omitted = v.Rows[1:], v.Omitted+1
+	isShown := func(e watch.Event) bool { return q.mayRead(e.Row.Key) && v.shows(e.Row.Key) }
+	for ctx.Err() == nil {
+		resp, err := stream.Next(ctx, nil)
+		if err != nil || resp.Canceled || resp.More != 0 || slices.ContainsFunc(resp.Events, isShown) {
+			break // the history has the answer, also after an error of the stream
 		}
 	}
+	return q.http.Context().Err()
 }

@@ -7,7 +7,7 @@ const eventPauseMs = 500;
 const refreshTimeoutMs = 10000;
 const eventTimeoutMs = 30000; // longer than eventsTimeout in watch.go
 const sampleMs = 10000; // as sampleInterval in samples.go
-const maxEventRows = 200;
+const maxEventRows = 100; // as pageRows in keylist.go
 
 const pauseButton = document.getElementById("pause");
 let paused = false;
@@ -145,6 +145,38 @@ async function keepFresh(element) {
   }
 }
 
+/**
+ * Puts new changes at the top of the list, and lets the link "Older" continue after its last row.
+ *
+ * The member leaves out changes only if it sends a full page. These rows then push all others out, so the list never
+ * has a gap.
+ * @param {HTMLElement} list
+ * @param {HTMLElement} next the list in the member's answer
+ */
+function addEvents(list, next) {
+  const older = /** @type {HTMLAnchorElement} */ (document.getElementById("older"));
+  const hadFocus = list.contains(document.activeElement);
+  if (next.hasAttribute("data-replace")) {
+    list.replaceChildren();
+    older.hidden = true;
+  }
+
+  const rows = [...next.children];
+  for (const row of rows) row.classList.add("fresh");
+  list.prepend(...rows);
+  list.dataset.next = next.dataset.next;
+
+  const excess = [...list.children].slice(maxEventRows);
+  for (const row of excess) row.remove();
+  if (excess.length > 0 || next.ownerDocument.querySelector("#older:not([hidden])")) older.hidden = false;
+
+  const url = new URL(older.href);
+  url.searchParams.set("before", list.lastElementChild?.getAttribute("data-id") ?? "");
+  older.href = url.href;
+  if (hadFocus && !list.contains(document.activeElement)) older.focus({ preventScroll: true });
+  say("floor", next.ownerDocument.getElementById("floor")?.textContent ?? "");
+}
+
 /** @param {HTMLElement} list */
 async function followEvents(list) {
   let failed = false;
@@ -154,14 +186,9 @@ async function followEvents(list) {
     const next = await load(list.dataset.next + (failed ? "&wait=false" : ""), list.id, eventTimeoutMs);
     failed = !next;
     if (!next || paused) continue;
-    list.dataset.next = next.dataset.next;
-    const rows = [...next.children];
-    for (const row of rows) row.classList.add("fresh");
-    list.prepend(...rows);
-    for (const old of [...list.children].slice(maxEventRows)) {
-      if (!old.contains(document.activeElement)) old.remove();
-    }
-    if (rows.length > 0 && Date.now() - announced > eventTimeoutMs) {
+    const hasNews = next.children.length > 0;
+    addEvents(list, next);
+    if (hasNews && Date.now() - announced > eventTimeoutMs) {
       announced = Date.now();
       say("news", `New changes at ${clock(new Date())}.`);
     }
@@ -244,7 +271,7 @@ addEventListener("hashchange", fillInCode);
 showLocalTimes(document);
 document.querySelectorAll("[data-live]").forEach(keepFresh);
 const events = document.getElementById("events");
-if (events) followEvents(events);
+if (events?.dataset.next) followEvents(events);
 const charts = document.getElementById("charts");
 if (charts) showReadings(charts);
 if (pauseButton) {

@@ -1,7 +1,7 @@
 // Reading, changing and watching ordinary keys.
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
-import { doubleClick, entries, follow, named, open, see, test, ui } from "./browser.js";
+import { assertAccessible, doubleClick, entries, follow, named, open, see, test, ui } from "./browser.js";
 import { assertStored, base64, call, put, remove, until } from "./members.js";
 
 for (const javaScriptEnabled of [true, false]) {
@@ -118,8 +118,32 @@ test("Watch shows each change of its prefix once, also those during a pause", as
   assert.deepEqual(await entries(page), ["a"]);
   await named(page, "Resume").click();
   await until(async () => assert.deepEqual(await page.locator("#events .badge").allInnerTexts(), ["deleted", "changed", "created"]));
-  await call("kv/txn", { success: Array.from({ length: 120 }, (_, i) => ({ request_put: { key: base64(`/live/${i}`) } })) });
-  await see(page, "#events", /^119\s.*70 more changes are not shown/s);
+});
+
+test("Watch reaches each change of a burst through Older, the newest first", async (page) => {
+  await open(page, ui("watch", { prefix: "/burst/" }));
+  /** @type {string[]} */
+  const want = [];
+  // The second burst pushes some rows off the page, and the third one has more than a page.
+  for (const length of [70, 60, 150]) {
+    assert.equal(await named(page, "Older").count(), want.length > 100 ? 1 : 0);
+    const names = Array.from({ length }, (_, i) => `${length}-${i}`);
+    await call("kv/txn", { success: names.map((name) => ({ request_put: { key: base64(`/burst/${name}`) } })) });
+    want.unshift(...names.reverse());
+    await until(async () => assert.deepEqual(await entries(page), want.slice(0, 100)));
+  }
+  await put("/burst/last", "");
+  await see(page, "#events", /^last\s/);
+
+  const got = await entries(page);
+  while (await named(page, "Older").count()) {
+    await follow(page, "Older");
+    got.push(...(await entries(page)));
+  }
+  assert.deepEqual(got, ["last", ...want]);
+  await assertAccessible(page);
+  await follow(page, "Newest");
+  await see(page, "#events", /^last\s/);
 });
 
 test("a lease outlasts an edit, counts down, and ends", async (page) => {
