@@ -19,6 +19,8 @@ import (
 const (
 	// eventsTimeout is how long a request waits for a change. Proxies end requests that are silent for longer.
 	eventsTimeout = 20 * time.Second
+	// leaderCheckInterval is how often a request that waits asks whether a leader answers.
+	leaderCheckInterval = 2 * time.Second
 	// maxBacklog is the number of revisions that a watcher may have to read. A page that is further behind is answered
 	// without waiting, so that looking at a busy cluster does not slow it down.
 	maxBacklog = 5000
@@ -32,6 +34,7 @@ type watchView struct {
 	Revision int64       // the changes are known up to here
 	Older    sqlstore.ID // Before of the next page; 0: no change within the bounds is left out
 	Floor    int64
+	Stale    bool // the page says that no leader answers
 	// HasLeases is set if Leases of Kubernetes are below the prefix. They are hidden unless ShowsLeases is set.
 	HasLeases, ShowsLeases bool
 }
@@ -45,6 +48,7 @@ func (q *request) watchView() (*watchView, error) {
 		return nil, err
 	}
 	v := &watchView{prefixView: prefix, ShowsLeases: q.text("leases") != ""}
+	v.Stale = q.text("stale") != ""
 	v.HasLeases = strings.HasPrefix("/registry/", v.Prefix)
 	return v, nil
 }
@@ -90,7 +94,12 @@ func (q *request) watchPage() (*page, error) {
 		v.Older = v.Rows[pageRows-1].ID
 	}
 
-	return &page{template: "watch", Title: "Watch", Section: "keys", Live: v.Before == 0, Data: v}, nil
+	v.Stale = q.stale
+	p := &page{template: "watch", Title: "Watch", Section: "keys", Live: v.Before == 0, Data: v}
+	if p.Live && q.stale {
+		p.Title = "! No leader"
+	}
+	return p, nil
 }
 
 // readBounds sets After and Before from the parameters.
@@ -141,13 +150,15 @@ func (q *request) nextEvents() (*page, error) {
 		}
 	}
 
+	q.catchUp()
 	if !q.identify() { // the login or its permissions may have changed meanwhile
 		return redirect("login"), nil
 	}
 	return q.serveKeys((*request).watchPage)
 }
 
-// awaitChange returns when the page may have a change after v.After, or after eventsTimeout.
+// awaitChange returns when the page may have a change after v.After, when v.Stale is no longer right, or after
+// eventsTimeout.
 func (q *request) awaitChange(v *watchView) error {
 	ctx, cancel := context.WithTimeout(q.http.Context(), eventsTimeout)
 	defer cancel()
@@ -157,12 +168,33 @@ func (q *request) awaitChange(v *watchView) error {
 		return err
 	}
 
-	isShown := func(e watch.Event) bool { return q.mayRead(e.Row.Key) && v.shows(e.Row.Key) }
 	for ctx.Err() == nil {
-		resp, err := stream.Next(ctx, nil)
-		if err != nil || resp.Canceled || resp.More != 0 || slices.ContainsFunc(resp.Events, isShown) {
-			break // the history has the answer, also after an error of the stream
+		if v.hasNews(ctx, stream, q.mayRead) {
+			break
+		}
+		q.catchUp()
+		if q.stale != v.Stale {
+			break
 		}
 	}
 	return q.http.Context().Err()
+}
+
+// hasNews reads the stream for up to leaderCheckInterval. It reports whether the page may have a new change. That
+// includes a stream that has failed, since the history still has the answer.
+func (v *watchView) hasNews(ctx context.Context, stream *watch.Stream, mayRead func(key string) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaderCheckInterval)
+	defer cancel()
+
+	isShown := func(e watch.Event) bool { return mayRead(e.Row.Key) && v.shows(e.Row.Key) }
+	for ctx.Err() == nil {
+		resp, err := stream.Next(ctx, nil)
+		if err != nil {
+			return ctx.Err() == nil
+		}
+		if resp.Canceled || resp.More != 0 || slices.ContainsFunc(resp.Events, isShown) {
+			return true
+		}
+	}
+	return false
 }

@@ -105,3 +105,20 @@ func testWatchAfterAPause(t *testing.T, network *sim.Network) {
 		t.Errorf("got %q, want the versions that the compaction has kept", got)
 	}
 }
+
+func TestWatchFollowsTheLeader(t *testing.T) { sim.Run(t, testWatchFollowsTheLeader) }
+
+func testWatchFollowsTheLeader(t *testing.T, network *sim.Network) {
+	cfgs := membertest.Founders(t, network, 3)
+	members := membertest.StartAll(t, cfgs...)
+	members[0].Put("k", "v")
+	v := visit(t, members[0]).open("/ui/watch").want(200, "!No leader")
+
+	members[1].Stop()
+	members[2].Stop()
+	v.nextEvents().want(200, "No leader answers", "<title>! No leader")
+	v.nextEvents().want(200, "No leader answers")
+
+	membertest.Start(t, cfgs[1])
+	v.nextEvents().want(200, "!No leader", "<title>Watch")
+}

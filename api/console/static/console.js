@@ -174,7 +174,7 @@ function addEvents(list, next) {
   url.searchParams.set("before", list.lastElementChild?.getAttribute("data-id") ?? "");
   older.href = url.href;
   if (hadFocus && !list.contains(document.activeElement)) older.focus({ preventScroll: true });
-  say("floor", next.ownerDocument.getElementById("floor")?.textContent ?? "");
+  for (const id of ["floor", "stale"]) say(id, next.ownerDocument.getElementById(id)?.textContent ?? "");
 }
 
 /** @param {HTMLElement} list */

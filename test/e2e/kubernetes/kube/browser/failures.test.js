@@ -23,7 +23,12 @@ test("the leader dies, then the majority is lost, and both come back", async (pa
   await see(page, "#log", new RegExp(`${leader} does not answer`));
   await assertAccessible(page);
 
+  const watch = await page.context().newPage();
+  await open(watch, ui("watch", { prefix: "/silent/" }, viewed));
+  await see(watch, "#stale", /^$/);
   await control("kill", third);
+  await see(watch, "#stale", /No leader answers/);
+  assert.match(await watch.title(), /^! No leader/);
   await see(page, "#verdict", /does not work/);
   const keys = await page.context().newPage();
   await open(keys, ui("keys", {}, viewed));
@@ -32,6 +37,8 @@ test("the leader dies, then the majority is lost, and both come back", async (pa
 
   await startAll();
   await see(page, "#verdict", /healthy/);
+  await see(watch, "#stale", /^$/);
+  await until(async () => assert.match(await watch.title(), /^Watch/));
   assert.equal(reloads, 0);
 }, { viewport: phone });
 
