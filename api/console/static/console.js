@@ -77,20 +77,33 @@ async function load(url, id, timeoutMs) {
     }
     if (response.ok) {
       const page = new DOMParser().parseFromString(policy.createHTML(await response.text()), "text/html");
+      const element = page.getElementById(id);
+      if (!element) throw new Error("a proxy has answered in place of the member");
+
       showLocalTimes(page);
       lastAnswer = new Date();
       lastTitle = page.title || lastTitle; // a part of a page has none
       showTitle();
       say("connection", "");
-      return page.getElementById(id);
+      return element;
     }
     trouble = `This member answers with status ${response.status}. Trying again.`;
   } catch {
     // The member is off, or the line is down.
   }
+  showNoAnswer(trouble);
+  return null;
+}
+
+/**
+ * Says why the page is out of date, and withdraws its verdict. The next answer brings a new one.
+ * @param {string} trouble
+ */
+function showNoAnswer(trouble) {
   showTitle("✕ No answer");
   say("connection", `${trouble} What you see is from ${clock(lastAnswer)}.`);
-  return null;
+  say("verdict", "The state of the cluster is unknown");
+  document.getElementById("verdict")?.setAttribute("class", "state unknown");
 }
 
 /**

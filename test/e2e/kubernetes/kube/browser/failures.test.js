@@ -50,13 +50,21 @@ test("the member of the page dies and returns, and Watch misses nothing", async 
   await control("kill", "board2");
   for (const tab of [page, watch]) await see(tab, "#connection", /does not answer.*What you see is from \d\d:\d\d:\d\d GMT/);
   for (const tab of [page, watch]) assert.equal(await tab.title(), "✕ No answer – limpet on board2");
+  await see(page, "#verdict.unknown", /^The state of the cluster is unknown$/);
+  await assertAccessible(page);
   const key = base64("/outage/meanwhile");
   await until(() => call("kv/txn", { compare: [{ key, target: "VERSION", version: 0 }], success: [{ request_put: { key } }] }));
   await assertAccessible(watch);
 
   await startAll();
   for (const tab of [page, watch]) await see(tab, "#connection", /^$/);
-  await see(page, "#verdict", /healthy/);
+  await see(page, "#verdict.ok", /healthy/);
   assert.deepEqual([await page.title(), await watch.title()], ["✓ Healthy – limpet on board2", "Watch – limpet on board2"]);
   await until(async () => assert.deepEqual(await entries(watch), ["meanwhile"]));
+});
+
+test("a proxy's own page is not taken for an answer", async (page) => {
+  await open(page, ui(""));
+  await page.route("**/ui/?*", (route) => route.fulfill({ contentType: "text/html", body: "<p>Please sign in</p>" }));
+  await see(page, "#verdict", /unknown/);
 });
