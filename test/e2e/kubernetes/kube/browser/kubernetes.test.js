@@ -113,3 +113,27 @@ test("kubectl apply takes the download of a deleted object, whose page names lim
   await kubectl("apply", "--validate=false", "-f", await download.path());
   assert.equal(await kubectl("get", "configmap", "tides", "--namespace=shop", "-o=jsonpath={.data.high}"), "14:02");
 });
+
+for (const [object, key, fields] of /** @type {const} */ ([
+  ["secret/database", secret, ["type", "data"]],
+  ["deployment/crab", deployment, ["spec"]],
+])) {
+  test(`kubectl apply takes the download of ${object}, over the object and after its deletion`, async (page) => {
+    const read = async () => {
+      const stored = JSON.parse(await kubectl("get", object, "--namespace=shop", "-o=json"));
+      return [stored.metadata.labels, ...fields.map((field) => stored[field] ?? assert.fail(`there is no ${field}`))];
+    };
+    const want = await read();
+
+    await open(page, ui("key", { key }));
+    if (key === secret) await follow(page, "Show them");
+    const [download] = await Promise.all([page.waitForEvent("download"), named(page, "Download for kubectl").click()]);
+    const file = await download.path();
+
+    await kubectl("apply", "--validate=strict", "-f", file);
+    assert.deepEqual(await read(), want);
+    await kubectl("delete", object, "--namespace=shop");
+    await kubectl("apply", "--validate=strict", "-f", file);
+    assert.deepEqual(await read(), want);
+  });
+}
