@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"limpet/backup/encryption"
+	"limpet/backup/snapshot"
 	"limpet/internal/finding"
 	"limpet/server/datadir"
 	"limpet/test/testbed/sim"
@@ -58,7 +60,12 @@ func testNoticesEndWithTheirCause(t *testing.T) {
 		time.Sleep(time.Minute)
 		return os.WriteFile(cfg.RecoveryKeyFile, []byte(recovery), 0o600)
 	})
-	wantNoticeToEnd(t, m, "on the same disk", func() error { return os.Rename(cfg.Backup.Place, cfg.Backup.Place+"2") })
+	if other := t.TempDir(); !snapshot.IsOnSameDisk(other, cfg.DataDir) {
+		wantNoticeToEnd(t, m, "on the same disk", func() error {
+			return errors.Join(os.Rename(cfg.Backup.Place, filepath.Join(sim.TempDir(t), "old")),
+				os.Symlink(other, cfg.Backup.Place))
+		})
+	}
 
 	keeper, release, err := m.backup.NewKeeper()
 	if err != nil {

@@ -20,14 +20,15 @@ func unknownDiskKind(folder string) finding.Kind {
 }
 
 // checkDisk updates last. It keeps a finding until the backup's folder is known to be on another disk, or ctx ends.
+// If the folder cannot be found, the last result stays, and the shipper reports the error.
 func (b *Runner) checkDisk(ctx context.Context, folder string, last *atomic.Value) {
-	locate := func() disks.Place {
-		if _, err := os.Stat(folder); err != nil || ctx.Err() != nil {
-			return disks.Elsewhere // it is a bucket, or the shipper reports the error
+	place := disks.Elsewhere
+	if ctx.Err() == nil {
+		if _, err := os.Stat(folder); err != nil { // also for a bucket
+			return
 		}
-		return disks.Of(folder).Compare(disks.Of(b.Settings.DataDir))
+		place = disks.Of(folder).Compare(disks.Of(b.Settings.DataDir))
 	}
-	place := locate()
 	if last.Swap(place) == place || place == disks.Elsewhere {
 		return
 	}

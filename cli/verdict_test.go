@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"limpet/internal/finding"
+	"limpet/server"
+	"limpet/test/testbed/membertest"
+	"limpet/test/testbed/sim"
+	"limpet/test/testbed/testtime"
+)
+
+// hasWarning reports whether limpet status shows a warning with this ID.
+func hasWarning(t *testing.T, at, id string) bool {
+	t.Helper()
+	var status clusterStatus
+	membertest.Must(t, json.Unmarshal([]byte(mustRun(t, "status", "--endpoints", at, "-o", "json")), &status))
+	return slices.ContainsFunc(status.Cluster.Findings, func(f finding.Finding) bool {
+		return f.ID == id && f.Level == finding.Warning
+	})
+}
+
+func awaitWarning(t *testing.T, at, id string) {
+	t.Helper()
+	testtime.Until(t, "the warning "+id, func() bool { return hasWarning(t, at, id) })
+}
+
+func TestRenamedBackupKeepsItsWarning(t *testing.T) {
+	cleanEnv(t)
+	place := sim.TempDir(t)
+	at, _ := runMember(t, sim.TempDir(t), func(c *server.Config) { c.Backup.Place = place })
+	awaitWarning(t, at, "backup-on-data-disk")
+
+	membertest.Must(t, os.Rename(place, filepath.Join(sim.TempDir(t), "away")))
+	for range 3 { // a report starts the check, and may show only the result of the check before
+		if !hasWarning(t, at, "backup-on-data-disk") {
+			t.Fatal("the warning has ended, although the directory could not be checked")
+		}
+	}
+}
