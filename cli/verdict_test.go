@@ -5,8 +5,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
+	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/server"
 	"limpet/test/testbed/membertest"
@@ -41,4 +44,23 @@ func TestRenamedBackupKeepsItsWarning(t *testing.T) {
 			t.Fatal("the warning has ended, although the directory could not be checked")
 		}
 	}
+}
+
+func TestUnreadableDiskIsAWarning(t *testing.T) {
+	cleanEnv(t)
+	var fails atomic.Bool
+	at, _ := runMember(t, sim.TempDir(t), func(c *server.Config) {
+		c.Hooks.SpaceOf = func(string) (fileutil.Space, error) {
+			if fails.Load() {
+				return fileutil.Space{}, syscall.EIO
+			}
+			return fileutil.Space{Total: 1 << 40, Free: 1 << 39}, nil
+		}
+	})
+
+	fails.Store(true)
+	awaitWarning(t, at, "disk-unknown")
+
+	fails.Store(false)
+	testtime.Until(t, "the end of the warning", func() bool { return !hasWarning(t, at, "disk-unknown") })
 }

@@ -23,6 +23,13 @@ import (
 // the leader waits for this member.
 const boardTimeout = 200 * time.Millisecond
 
+// maxBoardAge is how long a report may repeat the facts about the disks, while reading them hangs, without a warning.
+const maxBoardAge = time.Minute
+
+// unreadableDisk is a warning, since the facts that are missing could be warnings.
+var unreadableDisk = finding.DiskUnknown.At(finding.Warning).Run("dmesg | tail").
+	Advise("A disk or a network mount may be failing. Check the kernel log.")
+
 // Facts implements cluster.Config.Health.
 func (m *Monitor) Facts() *report.Health {
 	out := m.recentBoard()
@@ -64,7 +71,14 @@ func (m *Monitor) recentBoard() report.Health {
 			m.readingSince.Store(nil)
 		})
 	}
-	return *cmp.Or(m.board.Load(), new(report.Health))
+
+	out := *cmp.Or(m.board.Load(), new(report.Health))
+	if began := m.readingSince.Load(); began != nil && time.Since(*began) > maxBoardAge {
+		text := "The disks, snapshots and certificates of " + finding.ThisMember +
+			" cannot be checked, since a file system has not answered for over a minute."
+		out.Findings = append(slices.Clone(out.Findings), unreadableDisk.New(text))
+	}
+	return out
 }
 
 // readBoard returns the facts for which it must ask the kernel.
@@ -92,7 +106,9 @@ func (m *Monitor) readBoard() *report.Health {
 	for _, dir := range m.Dir.Disks() {
 		space, err := spaceOf(dir)
 		if err != nil {
-			continue // a write will fail, and say why
+			text := "The free space of " + finding.ThisMember + " (" + dir + ") cannot be read: " + err.Error() + "."
+			out.Findings = append(out.Findings, unreadableDisk.New(text))
+			continue
 		}
 		disk, worn := disks.Of(dir), 0
 		for _, d := range disk.Devices {

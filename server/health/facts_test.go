@@ -60,8 +60,16 @@ func TestDiskThatHangsDelaysOnlyTheFirstReport(t *testing.T) {
 		want(1, boardTimeout)
 		want(1, 0)
 
+		time.Sleep(maxBoardAge)
+		if got := m.recentBoard().Findings; got.Level() != finding.Warning || !got[0].IsUnknown {
+			t.Errorf("with old facts: got %+v, want a warning that they are unknown", got)
+		}
+
 		close(answers)
 		time.Sleep(time.Second)
 		want(3, 0)
+		if got := m.recentBoard().Findings; len(got) > 0 {
+			t.Errorf("with new facts: got %+v, want no finding", got)
+		}
 	})
 }
