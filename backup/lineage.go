@@ -71,13 +71,18 @@ func (s *Shipper) Compare(ctx context.Context) error {
 	return err
 }
 
-// Accept clears Lineage.Left. The member's line then replaces that one, unless the other writer could be mistaken for
-// this cluster.
+// Accept clears State.LostAtMs and Lineage.Left. The member's line then replaces Left, unless the other writer could
+// be mistaken for this cluster.
 func (s *Shipper) Accept() error {
+	hadLoss := s.endLoss()
 	if s.Lineage().Left == "" {
+		if hadLoss {
+			return nil
+		}
 		return errors.New("nothing to accept on this member: " +
-			"run the command on the node for which limpet doctor reports data-older or second-writer")
+			"run the command on the node for which limpet doctor reports data-older, second-writer or backup-lost")
 	}
+
 	defer s.locked(func() { s.stale = true }) // the next list notes From in the place
 	return s.changeLineage(func(l *Lineage) {
 		if l.IsOlder || s.cfg.Name != "" {

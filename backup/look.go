@@ -67,7 +67,10 @@ func (w *lineWriter) noteNeededObjects() {
 	if w.hasBase {
 		base = w.line.path(w.baseLargest)
 	}
-	w.locked(func() { w.state.HeadObject, w.state.BaseObject = head, base })
+	w.locked(func() {
+		w.state.HeadObject, w.state.BaseObject = head, base
+		w.knownBase = cmp.Or(base, w.knownBase)
+	})
 }
 
 // ConfirmHead returns nil if the place lists all objects for a restore up to State.HeadObject, or beyond, with their

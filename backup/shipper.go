@@ -102,6 +102,8 @@ type State struct {
 	OldestMs          int64 // how far back the backup reaches, Unix ms; 0: unknown. Only a member that ships updates it
 	OldestHasOtherKey bool  // that part has another key than new objects, or none
 	OldestIsPlain     bool  // that part is not encrypted, but new objects are
+
+	LostAtMs int64 // when the member found that all restore points were gone, Unix ms; 0: they are not
 }
 
 // hasPlaceOf reports whether two members ship to the same place.
@@ -141,6 +143,9 @@ type Shipper struct {
 	shippedByOthers int64
 	warnings        [warningKinds]string
 
+	knownBase string // the last BaseObject of this member, or of another one that ships; empty after a loss
+	loss      loss
+
 	settingsWarning string // why the settings are not shipped
 }
 
@@ -170,6 +175,7 @@ func (s *Shipper) State() State {
 	st.Leading, st.LagRevisions = leading, max(changed.Rev-st.Revision, 0)
 	st.OnDataDisk = s.cfg.OnDataDisk != nil && s.cfg.OnDataDisk()
 	st.Warning, st.Line = joinWarnings(s.warnings), s.lineage.Line
+	st.LostAtMs = s.lostAtMsLocked()
 	if !s.safe.Reaches(changed) {
 		st.LagMs = max(time.Since(s.safeAt).Milliseconds(), 1)
 	}

@@ -84,7 +84,8 @@ func (w *lineWriter) list(ctx context.Context) error {
 		keep--
 	}
 	excess := max(len(older)-keep, 0)
-	w.noteOldest(ctx, older[excess:], t)
+	mayHaveBase := w.noteOldest(ctx, older[excess:], t)
+	w.noteMissingBases(ctx, mayHaveBase || excess > 0) // the excess generations were not listed
 	// A base that the disk has no room for must not keep the older generations from making room.
 	keepsBase := w.oldest != nil && slices.Contains(older[excess:], w.oldest.generation)
 	leavesBase := w.hasBase || w.continues || keepsBase

@@ -102,6 +102,9 @@ func (s *Shipper) choose(ctx context.Context) {
 		}
 		s.state.Revision, s.safeAt = st.Revision, asked.Add(-time.Duration(st.LagMs)*time.Millisecond)
 		s.state.CheckedAtMs = st.CheckedAtMs
+		if !st.hasWorsePlace(self) {
+			s.followBaseLocked(st.BaseObject)
+		}
 		if st.LagMs == 0 && st.Revision >= end.Rev {
 			s.safe = end
 		}

@@ -12,6 +12,7 @@ import (
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/server"
+	"limpet/test/testbed/copiestest"
 	"limpet/test/testbed/membertest"
 	"limpet/test/testbed/sim"
 	"limpet/test/testbed/testtime"
@@ -63,4 +64,25 @@ func TestUnreadableDiskIsAWarning(t *testing.T) {
 
 	fails.Store(false)
 	testtime.Until(t, "the end of the warning", func() bool { return !hasWarning(t, at, "disk-unknown") })
+}
+
+func TestEmptiedBackupIsAWarning(t *testing.T) {
+	cleanEnv(t)
+	dir, place := sim.TempDir(t), sim.TempDir(t)
+	at, _ := runMember(t, dir, copiestest.ShipTo(place))
+	mustRun(t, "put", "a", "1", "--endpoints", at)
+	copiestest.AwaitShipped(t)(at)
+	if hasWarning(t, at, "backup-lost") {
+		t.Fatal("a new backup counts as lost")
+	}
+
+	membertest.Must(t, os.Rename(place, filepath.Join(sim.TempDir(t), "away")), os.Mkdir(place, 0o700))
+	awaitWarning(t, at, "backup-lost")
+	copiestest.AwaitShipped(t)(at)
+	wantTexts(t, mustRun(t, "backup", "status", "--endpoints", at), "all earlier restore points are gone")
+
+	wantTexts(t, mustRun(t, "backup", "accept", "--data-dir", dir), "the loss")
+	if hasWarning(t, at, "backup-lost") {
+		t.Error("the warning stays after limpet backup accept")
+	}
 }

@@ -77,6 +77,9 @@ func (r *Report) assessShippers(cluster *BackupReport) {
 		case b.Warning != "":
 			r.add(finding.BackupWarning.About(m.Name, r.sentence("on "+m.Name+": "+b.Warning)))
 		}
+		if loss := m.backupLoss(); loss != "" {
+			r.add(finding.BackupLost.About(m.Name, r.sentence(loss)))
+		}
 		if b != nil && b.OnDataDisk {
 			text := "The backup of " + m.Name + " is on the same disk as the data, and would be lost with it."
 			r.add(finding.BackupOnDataDisk.Advise("Mount another disk at "+b.Place+", and check:").About(m.Name, text))

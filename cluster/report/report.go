@@ -162,6 +162,8 @@ type BackupReport struct {
 	OldestMs          int64 `json:"oldest_ms,omitempty"`
 	OldestHasOtherKey bool  `json:"oldest_has_other_key,omitempty"`
 	OldestIsPlain     bool  `json:"oldest_is_plain,omitempty"` // that part is not encrypted, but new changes are
+
+	LostAtMs int64 `json:"lost_at_ms,omitempty"` // when the member found that all restore points were gone
 }
 
 // hasPlaceOf reports whether two members ship to the same place.

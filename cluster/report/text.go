@@ -94,6 +94,16 @@ func (m *MemberReport) BackupCheck() string {
 	return "verified at " + time.UnixMilli(m.Backup.CheckedAtMs).Format("2006-01-02 15:04:05 MST")
 }
 
+// backupLoss returns a line that says when the member found its backup gone, or "" if it has not.
+func (m *MemberReport) backupLoss() string {
+	if m.Backup == nil || m.Backup.LostAtMs == 0 {
+		return ""
+	}
+	at := time.UnixMilli(m.Backup.LostAtMs).Format("2006-01-02 15:04:05 MST")
+	return m.Name + " found no usable backup in " + m.Backup.Place + " at " + at +
+		", so all earlier restore points are gone"
+}
+
 // noMemberShips reports whether the cluster has a backup, and all members that answer fail to ship it.
 func (r *Report) noMemberShips() bool {
 	mayShip := func(m MemberReport) bool { return m.Backup != nil && m.Backup.Error == "" }
@@ -116,6 +126,9 @@ func (r *Report) BackupWarnings() (out []string) {
 			out = append(out, m.Name+" could not write the backup: "+m.Backup.Error)
 		case m.Backup.Warning != "":
 			out = append(out, m.Name+": "+m.Backup.Warning)
+		}
+		if loss := m.backupLoss(); loss != "" {
+			out = append(out, loss)
 		}
 	}
 	return out

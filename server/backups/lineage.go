@@ -62,7 +62,7 @@ func (b *Runner) reportLineage(o settings.Backup, l backup.Lineage) {
 	}
 }
 
-// AcceptData ends the findings data-older and second-writer.
+// AcceptData ends the findings data-older, second-writer and backup-lost.
 func (b *Runner) AcceptData(context.Context) error {
 	running := b.Running.Load()
 	if running == nil || running.shipper == nil {

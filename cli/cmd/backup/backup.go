@@ -22,6 +22,7 @@ import (
 	"limpet/cli/k3s"
 	"limpet/cli/printer"
 	"limpet/cli/program"
+	"limpet/internal/finding"
 	"limpet/server/settings"
 )
 
@@ -73,7 +74,8 @@ func Command() *cli.Command {
 			Description: "A member that runs from an old disk image or a cloned disk finds changes in its backup\n" +
 				"that it did not make. It then starts a second backup, and limpet doctor reports data-older or\n" +
 				"second-writer. To keep the member's data, run this command on its node, as root. The command\n" +
-				"clears the finding, and deletes nothing.",
+				"clears the finding, and deletes nothing. It also clears backup-lost, which reports that the\n" +
+				"backup destination was emptied.",
 			Flags: []cli.Flag{connect.DataDirFlag(), printer.OutputFlag()}, Action: acceptData,
 		}),
 		cmdline.Declare(cmdline.Rare, &cli.Command{
@@ -169,15 +171,23 @@ func printGenerations(w io.Writer, all []backup.Generation) error {
 }
 
 func acceptData(c *cli.Context) error {
-	admin, _, err := setup.AskLocalMember(c)
+	admin, before, err := setup.AskLocalMember(c)
 	if err != nil {
 		return err
 	}
 	if err := admin.AcceptData(c.Context); err != nil {
 		return err
 	}
-	return program.DialogOf(c).PrintResult(map[string]bool{"accepted": true},
-		"the member's data is accepted; the other backup is kept, see limpet backup list\n")
+
+	text := "the loss of the earlier restore points is accepted"
+	hasDiverged := func(f finding.Finding) bool {
+		return f.Member == before.Name && (finding.DataOlder.Matches(f) || finding.SecondWriter.Matches(f))
+	}
+	if !slices.ContainsFunc(before.Findings, finding.BackupLost.Matches) ||
+		slices.ContainsFunc(before.Findings, hasDiverged) {
+		text = "the member's data is accepted; the other backup is kept, see limpet backup list"
+	}
+	return program.DialogOf(c).PrintResult(map[string]bool{"accepted": true}, "%s\n", text)
 }
 
 func endBackup(c *cli.Context) error {

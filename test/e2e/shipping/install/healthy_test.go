@@ -69,7 +69,7 @@ var setUps = []setUp{
 		s.write()
 		s.first().Must("umount /mnt/nas")
 	}},
-	{name: "NAS emptied", machines: 1, finding: anyVerdict, build: func(s *site) {
+	{name: "NAS emptied", machines: 1, finding: "backup-", build: func(s *site) {
 		s.alone(toNAS)
 		s.write()
 		s.first().Must("rm -r " + backupFolder + "/*")
@@ -113,9 +113,6 @@ var setUps = []setUp{
 	}},
 }
 
-// anyVerdict is the finding of a set-up that limpet mends by itself. Doctor may warn until then.
-const anyVerdict = "*"
-
 // TestHealthyMeansSafe asks doctor about each set-up. Whenever it says "healthy", the disasters follow at once, and
 // the data must be there after each of them.
 func TestHealthyMeansSafe(t *testing.T) {
@@ -148,7 +145,7 @@ func (s *site) isHealthy(finding string) (isHealthy bool) {
 	s.first().Eventually("doctor's verdict", func() error {
 		got := s.first().Run("limpet doctor")
 		isHealthy = got.Code == 0
-		if isHealthy && finding != "" && finding != anyVerdict {
+		if isHealthy && finding != "" {
 			s.t.Fatalf("want the finding %s, got:\n%s", finding, got.Stdout)
 		}
 		if isHealthy || finding != "" && strings.Contains(got.Stdout, " ["+finding) {

@@ -23,7 +23,7 @@ type site struct {
 func newSite(t *testing.T, u setUp) *site {
 	t.Helper()
 	spares := 0
-	if u.finding == "" || u.finding == anyVerdict {
+	if u.finding == "" {
 		spares = 1
 	}
 	s := &site{reader: newReader(t, u.machines, spares)}

@@ -1,0 +1,67 @@
+package backup
+
+import (
+	"context"
+	"strings"
+	"time"
+)
+
+// A member fills an emptied place again by itself, so the backup is soon up to date. But the states before that cannot
+// be restored any more, and the operator must learn of it.
+
+// loss records that a list showed no base in a line that had one. The zero value means that nothing was lost.
+type loss struct {
+	at   time.Time
+	base string // an object from before the loss; if it is back, the disk was only unmounted or exchanged
+}
+
+// noteMissingBases records or ends a loss. mayHaveBase is false if no generation has a base.
+func (w *lineWriter) noteMissingBases(ctx context.Context, mayHaveBase bool) {
+	var known, lost string
+	w.locked(func() { known, lost = w.knownBase, w.loss.base })
+
+	if mayHaveBase {
+		if lost != "" && w.probePath(ctx, lost) == nil {
+			w.endLoss()
+		}
+		return
+	}
+	if !strings.HasPrefix(known, w.line.folder()+"/") { // the line is new
+		return
+	}
+
+	w.locked(func() {
+		w.loss = loss{at: time.Now(), base: known}
+		w.knownBase, w.state.HeadObject, w.state.BaseObject = "", "", ""
+	})
+}
+
+// endLoss reports whether there was a loss.
+func (s *Shipper) endLoss() (hadLoss bool) {
+	s.locked(func() {
+		hadLoss = s.lostAtMsLocked() != 0
+		s.loss = loss{}
+	})
+	return hadLoss
+}
+
+// lostAtMsLocked returns State.LostAtMs. A loss ends when the retention would have removed what was lost.
+func (s *Shipper) lostAtMsLocked() int64 {
+	if s.loss.at.IsZero() || int64(time.Since(s.loss.at)/s.cfg.Generation) >= int64(s.cfg.Retention) {
+		return 0
+	}
+	return s.loss.at.UnixMilli()
+}
+
+// followBaseLocked notes the base that another member has in the place. So this member can notice a loss when it
+// takes over.
+func (s *Shipper) followBaseLocked(base string) {
+	if base == "" {
+		return
+	}
+
+	s.knownBase = base
+	if base == s.loss.base {
+		s.loss = loss{}
+	}
+}
