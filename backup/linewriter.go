@@ -48,8 +48,9 @@ type lineWriter struct {
 	oldest         *object // the segment that the oldest base follows; nil: none is known
 
 	lookedAt    time.Time
-	looks       int // that had an answer
-	failedLooks int // in a row
+	looks       int       // that had an answer
+	failedLooks int       // in a row
+	recheckedAt time.Time // see recheckPlace
 
 	labelledAt  time.Time // of the last call of updateLabel
 	labelledRev int64     // of the store then

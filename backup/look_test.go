@@ -231,3 +231,45 @@ func TestWarningsEndWithTheirCause(t *testing.T) {
 		t.Errorf("after the member has ceased to ship: got the warning %q", got)
 	}
 }
+
+// TestErrorEndsAfterARepair has two members that fail at the same destination, of which only one ships afterwards.
+func TestErrorEndsAfterARepair(t *testing.T) {
+	c := newTestCluster(t, 2)
+	leader, shipper := c.members[0], c.members[1]
+	leader.cfg.Others = func(context.Context) map[uint64]State { return map[uint64]State{2: shipper.State()} }
+	refuse := func(string, []byte) ([]byte, error) { return nil, errPlace }
+	try := func(m *testMember) State {
+		c.now = c.now.Add(time.Minute)
+		m.choose(t.Context())
+		_ = m.attempt(t.Context(), m.lineWriter, 0) // the state has the error
+		return m.State()
+	}
+
+	c.place.onWrite = refuse
+	if first, second := try(shipper), try(leader); first.Error == "" || second.Error == "" {
+		t.Fatalf("got %+v and %+v, want two errors", first, second)
+	}
+
+	c.place.onWrite = nil
+	check(t, shipper.shipAll())
+	try(shipper)
+	for what, own := range map[string]*memoryPlace{
+		"another disk":      {objects: map[string][]byte{}},
+		"a read-only mount": {objects: c.place.objects, onWrite: refuse},
+	} {
+		leader.cfg.Place = own
+		if st := try(leader); st.Error == "" {
+			t.Errorf("with %s: the error has ended", what)
+		}
+	}
+
+	leader.cfg.Place = c.place
+	if st := try(leader); st.Error != "" {
+		t.Errorf("after the repair: got the error %q", st.Error)
+	}
+
+	leader.noteFailure(errPlace) // as if it had tried to take over
+	if st := try(leader); st.Error == "" {
+		t.Error("a probe ends an error that has come back after a probe")
+	}
+}

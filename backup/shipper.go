@@ -143,6 +143,12 @@ type Shipper struct {
 	shippedByOthers int64
 	warnings        [warningKinds]string
 
+	headOfOthers string    // the HeadObject of another member that ships; empty if there is none
+	errorEndedAt time.Time // when recheckPlace has last ended an error
+	// probeMisled means that this member failed again soon after errorEndedAt, while another one shipped. Further
+	// probes would only make it try to take over again and again.
+	probeMisled bool
+
 	knownBase string // the last BaseObject of this member, or of another one that ships; empty after a loss
 	loss      loss
 
@@ -261,6 +267,7 @@ func (s *Shipper) attempt(ctx context.Context, w *lineWriter, maxAge time.Durati
 	s.locked(func() { active, stale, s.stale = s.active, s.stale, false })
 	if !active {
 		w.stop()
+		w.recheckPlace(ctx)
 		return nil
 	}
 	w.mustList = w.mustList || stale
@@ -283,6 +290,7 @@ func (s *Shipper) noteFailure(err error) {
 		before, s.state.Error = s.state.Error, err.Error()
 		s.state.Shipping, s.failedAt = false, time.Now()
 		s.state.Failures++
+		s.probeMisled = s.headOfOthers != "" && time.Since(s.errorEndedAt) < forgetFailure
 	})
 	if before == "" {
 		s.cfg.Logger.Error("the backup cannot be written; clients are not affected; trying again", "error", err)
@@ -318,6 +326,10 @@ func (s *Shipper) tryPlace(ctx context.Context, lineFolder string) error {
 	if refusedAt == nil || time.Since(*refusedAt) > maxProbingTime {
 		return nil
 	}
+	return s.writeProbe(ctx, lineFolder)
+}
+
+func (s *Shipper) writeProbe(ctx context.Context, lineFolder string) error {
 	return s.writeObject(ctx, lineFolder+"/probe", []byte{0})
 }
 

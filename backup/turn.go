@@ -86,6 +86,7 @@ func (s *Shipper) choose(ctx context.Context) {
 		s.state.Error = ""
 	}
 	s.shippedByOthers = 0
+	s.headOfOthers = ""
 	if !turn {
 		s.safe = sqlstore.Cursor{} // only a member that ships knows what the place has
 	}
@@ -94,6 +95,7 @@ func (s *Shipper) choose(ctx context.Context) {
 			continue
 		}
 		s.stale = true
+		s.headOfOthers = st.HeadObject
 		if !st.hasWorsePlace(self) {
 			s.shippedByOthers = max(s.shippedByOthers, st.Revision)
 		}
