@@ -2,6 +2,10 @@ package cli
 
 import (
 	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -9,6 +13,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/urfave/cli/v2"
+
+	"limpet/cli/cmdline"
+	"limpet/cli/connect"
 	"limpet/internal/fileutil"
 	"limpet/internal/finding"
 	"limpet/server"
@@ -84,5 +92,40 @@ func TestEmptiedBackupIsAWarning(t *testing.T) {
 	wantTexts(t, mustRun(t, "backup", "accept", "--data-dir", dir), "the loss")
 	if hasWarning(t, at, "backup-lost") {
 		t.Error("the warning stays after limpet backup accept")
+	}
+}
+
+func TestStatusFailsWithoutAVerdict(t *testing.T) {
+	cleanEnv(t)
+	at, _ := runMember(t, sim.TempDir(t), func(c *server.Config) { c.HostWhitelist = []string{"board.example"} })
+
+	for output, want := range map[string]string{"text": "health is unknown", "json": `"report_error"`} {
+		out, err := limpet("status", "--endpoints", at, "-o", output)
+		if !errors.Is(err, cmdline.ExitCode(1)) {
+			t.Errorf("%s: got %v, want the exit status 1", output, err)
+		}
+		wantTexts(t, out, want, "--host-whitelist")
+	}
+}
+
+func TestStatusExpectsNoVerdictOfEtcd(t *testing.T) {
+	etcd := httptest.NewServer(http.NotFoundHandler())
+	defer etcd.Close()
+	cleanEnv(t)
+	app := NewApp("v1", io.Discard)
+	rows := []memberStatus{{Endpoint: etcd.URL}}
+	app.Command("status").Action = func(c *cli.Context) error {
+		mc, err := connect.NewClient(c)
+		if err != nil {
+			return err
+		}
+		_, errs := fetchFirstReport(c.Context, mc)
+		addReportErrors(rows, errs)
+		return nil
+	}
+
+	membertest.Must(t, cmdline.Execute(app, []string{"limpet", "status", "--endpoints", etcd.URL}))
+	if rows[0].lacksReport() {
+		t.Errorf("got the error %q, want none", rows[0].ReportError)
 	}
 }

@@ -33,6 +33,12 @@ const operatorName = "root"
 // ErrNeedsLogin means that a member hands out its report only to a user.
 var ErrNeedsLogin = errors.New("if authentication is enabled, give --user USER:PASSWORD, or set LIMPET_USER")
 
+// ErrNoReport means that a server does not know the path of the report, as etcd does not.
+var ErrNoReport = errors.New("404 Not Found")
+
+// maxRefusalBytes bounds the reason that is read from a refusal.
+const maxRefusalBytes = 512
+
 // Client connects a command with members.
 type Client struct {
 	Endpoints      []string
@@ -291,8 +297,22 @@ func fetchReportFrom(ctx context.Context, mc *Client, method, endpoint string) (
 		return nil, fmt.Errorf("%s: %s: %w", endpoint, resp.Status, ErrNeedsLogin)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", endpoint, resp.Status)
+		return nil, fmt.Errorf("%s: %w", endpoint, refusalError(resp))
 	}
 	r := new(report.Report)
 	return r, json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(r)
+}
+
+// refusalError returns the status of a response, with the reason if a member has given one.
+func refusalError(resp *http.Response) error {
+	if resp.StatusCode == http.StatusNotFound {
+		return ErrNoReport
+	}
+
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxRefusalBytes)) // the status is enough
+	line, _, _ := strings.Cut(string(body), "\n")
+	if reason, ok := strings.CutPrefix(line, "limpet: "); ok {
+		return fmt.Errorf("%s: %s", resp.Status, reason)
+	}
+	return errors.New(resp.Status)
 }
