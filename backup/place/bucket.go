@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -28,6 +29,8 @@ type Bucket struct {
 	http   *http.Transport
 	clock  *clockCheck
 	keys   *keyChain
+
+	versionsPileUp atomic.Bool // the last answer that Advice has got
 }
 
 // OpenBucket returns a Bucket with these settings. It reads the files with the secret key and the CAs, and
@@ -65,7 +68,7 @@ func OpenBucket(o S3) (*Bucket, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint %s: %w", o.Endpoint, err)
 	}
-	return &Bucket{o, o.prefix(), client, transport, clock, keys}, nil
+	return &Bucket{opts: o, prefix: o.prefix(), client: client, http: transport, clock: clock, keys: keys}, nil
 }
 
 // Close closes idle connections.

@@ -3,6 +3,7 @@ package place
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -19,40 +20,72 @@ const (
 )
 
 // Advice returns a warning if the bucket keeps what limpet removes for ever, or else "". It sends at most three
-// requests. A store or a key that does not allow them gives no warning.
+// requests. A store or a key that does not allow them gives no warning. If they fail otherwise, the last result stays.
 func (b *Bucket) Advice(ctx context.Context) string {
 	ctx, cancel := b.requestContext(ctx)
 	defer cancel()
-	versioning, err := b.client.GetBucketVersioning(ctx, b.opts.Bucket)
-	if err != nil || !versioning.Enabled() || b.expiresVersions(ctx) {
+	if keeps, err := b.keepsVersions(ctx); err == nil || isNotAllowed(err) {
+		b.versionsPileUp.Store(keeps)
+	}
+
+	if !b.versionsPileUp.Load() {
 		return ""
 	}
 	return fmt.Sprintf("old versions pile up in %s, since the bucket's versioning keeps deleted objects. "+
-		"Add a lifecycle rule that expires noncurrent versions, or suspend versioning", b)
+		"Add a lifecycle rule that expires noncurrent versions (NoncurrentVersionExpiration) and removes their "+
+		"delete markers (ExpiredObjectDeleteMarker), or suspend versioning", b)
 }
 
-// expiresVersions reports whether a lifecycle rule removes the old versions in the folder. If the rules cannot be
-// read, it returns false only if it finds an object that was removed long ago.
-func (b *Bucket) expiresVersions(ctx context.Context) bool {
+// isNotAllowed reports whether the key or the store will never allow the request.
+func isNotAllowed(err error) bool {
+	return isRefused(err) || minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented
+}
+
+// keepsVersions reports whether the bucket has versioning, and no lifecycle rule removes the old versions in the
+// folder. If the key may not read the rules, it looks at the versions themselves.
+func (b *Bucket) keepsVersions(ctx context.Context) (bool, error) {
+	versioning, err := b.client.GetBucketVersioning(ctx, b.opts.Bucket)
+	if err != nil || !versioning.Enabled() {
+		return false, err
+	}
+
 	rules, err := b.client.GetBucketLifecycle(ctx, b.opts.Bucket)
 	switch code := minio.ToErrorResponse(err).Code; {
 	case err == nil:
-		return slices.ContainsFunc(rules.Rules, b.expiresVersionsBy)
+		return !slices.ContainsFunc(rules.Rules, b.expiresVersionsBy), nil
 	case code == "NoSuchLifecycleConfiguration", code == "NotImplemented":
-		return false
+		return true, nil
+	case isNotAllowed(err):
+		return b.hasOldVersion(ctx)
 	}
+	return false, err
+}
+
+// hasOldVersion reports whether the first page of versions has the data of an object that was removed long ago. A
+// delete marker alone does not count: it stays after a rule has expired the data.
+func (b *Bucket) hasOldVersion(ctx context.Context) (bool, error) {
+	removedLongAgo := map[string]bool{} // by key
+	var noncurrent []string             // the keys; stores differ in where they list the delete markers
 	listed := 0
 	all := minio.ListObjectsOptions{Prefix: b.prefix, Recursive: true, WithVersions: true, MaxKeys: maxVersionsListed}
 	for o := range b.client.ListObjectsIter(ctx, b.opts.Bucket, all) {
-		if o.IsDeleteMarker && time.Since(o.LastModified) > oldVersionAge {
-			return false
+		switch {
+		case o.Err != nil:
+			return false, o.Err
+		case o.IsDeleteMarker && time.Since(o.LastModified) > oldVersionAge:
+			removedLongAgo[o.Key] = true
+		case !o.IsDeleteMarker && !o.IsLatest && time.Since(o.LastModified) > oldVersionAge:
+			noncurrent = append(noncurrent, o.Key)
 		}
+
 		listed++
-		if o.Err != nil || listed == maxVersionsListed {
+		if listed == maxVersionsListed {
 			break
 		}
 	}
-	return true
+
+	found := slices.ContainsFunc(noncurrent, func(key string) bool { return removedLongAgo[key] })
+	return found, ctx.Err() // the list ends silently with ctx
 }
 
 // expiresVersionsBy reports whether this rule does that. limpet's objects have no tags.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -197,9 +198,14 @@ func TestAdviceOnVersions(t *testing.T) {
 		return fmt.Sprintf("<LifecycleConfiguration><Rule><Status>%s</Status><Filter><Prefix>%s</Prefix></Filter>%s</Rule>"+
 			"</LifecycleConfiguration>", status, prefix, action)
 	}
-	removed := func(ago time.Duration) string {
-		return fmt.Sprintf("<ListVersionsResult><DeleteMarker><Key>kitchen/x</Key><LastModified>%s</LastModified>"+
-			"</DeleteMarker></ListVersionsResult>", time.Now().Add(-ago).UTC().Format(time.RFC3339))
+	entry := func(kind, key string, ago time.Duration) string {
+		return fmt.Sprintf("<%s><Key>kitchen/%s</Key><LastModified>%s</LastModified></%[1]s>",
+			kind, key, time.Now().Add(-ago).UTC().Format(time.RFC3339))
+	}
+	// removed lists a delete marker of x, and then a version of key.
+	removed := func(ago time.Duration, key string) string {
+		entries := entry("DeleteMarker", "x", ago) + entry("Version", key, 3*oldVersionAge)
+		return "<ListVersionsResult>" + entries + "</ListVersionsResult>"
 	}
 	for what, c := range map[string]struct {
 		versioning, lifecycle, versions string // XML, or the code of an error
@@ -214,8 +220,9 @@ func TestAdviceOnVersions(t *testing.T) {
 		"another folder":   {enabled, rule("Enabled", "garage/", expires), "", true},
 		"current versions": {enabled, rule("Enabled", "", "<Expiration><Days>90</Days></Expiration>"), "", true},
 		"nothing allowed":  {enabled, "AccessDenied", "AccessDenied", false},
-		"removed lately":   {enabled, "AccessDenied", removed(time.Hour), false},
-		"removed long ago": {enabled, "AccessDenied", removed(2 * oldVersionAge), true},
+		"removed lately":   {enabled, "AccessDenied", removed(time.Hour, "x"), false},
+		"removed long ago": {enabled, "AccessDenied", removed(2*oldVersionAge, "x"), true},
+		"only a marker":    {enabled, "AccessDenied", removed(2*oldVersionAge, "y"), false},
 	} {
 		b := openMock(t, S3{AccessKey: "a", SecretKey: "s"}, func(w http.ResponseWriter, r *http.Request) {
 			for request, answer := range map[string]string{"versioning": c.versioning, "lifecycle": c.lifecycle, "versions": c.versions} {
@@ -229,8 +236,31 @@ func TestAdviceOnVersions(t *testing.T) {
 				}
 			}
 		})
-		if got := b.Advice(t.Context()); strings.Contains(got, "pile up") != c.warns {
+		if got := b.Advice(t.Context()); strings.Contains(got, "ExpiredObjectDeleteMarker") != c.warns {
 			t.Errorf("%s: got %q, want a warning: %v", what, got, c.warns)
+		}
+	}
+}
+
+func TestAdviceOutlastsAFailedRequest(t *testing.T) {
+	const enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+	for _, request := range []string{"versioning", "lifecycle"} {
+		var fails atomic.Bool
+		b := openMock(t, S3{AccessKey: "a", SecretKey: "s"}, func(w http.ResponseWriter, r *http.Request) {
+			switch query := r.URL.Query(); {
+			case fails.Load() && query.Has(request):
+				answerError(w, http.StatusInternalServerError, "InternalError")
+			case query.Has("versioning"):
+				_, _ = io.WriteString(w, enabled)
+			default:
+				answerError(w, http.StatusNotFound, "NoSuchLifecycleConfiguration")
+			}
+		})
+
+		before := b.Advice(t.Context())
+		fails.Store(true)
+		if got := b.Advice(t.Context()); got == "" || got != before {
+			t.Errorf("the request for %s fails: got %q, and before that %q", request, got, before)
 		}
 	}
 }
