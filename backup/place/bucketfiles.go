@@ -1,7 +1,9 @@
 package place
 
 import (
+	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -101,9 +103,9 @@ func (b *Bucket) listBelow(ctx context.Context, prefix string) ([]File, error) {
 // UploadFile stores a file under a new name, and returns the store's hash of it. The object appears when the store
 // has received all of it and compared it with the hashes that were sent.
 func (b *Bucket) UploadFile(
-	ctx context.Context, in *os.File, size int64, name string, progress Progress,
+	outer context.Context, in *os.File, size int64, name string, progress Progress,
 ) (etag string, err error) {
-	ctx, cancel := wait.WhileProgress(ctx, b.opts.Timeout)
+	ctx, cancel := wait.WhileProgress(outer, b.opts.Timeout)
 	defer cancel()
 	if _, err := b.client.StatObject(ctx, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{}); err == nil {
 		return "", fmt.Errorf("%s already has %s", b, name)
@@ -112,6 +114,12 @@ func (b *Bucket) UploadFile(
 	up, err := b.putObject(ctx, in, size, name, progress, true)
 	if minio.ToErrorResponse(err).StatusCode == http.StatusNotImplemented {
 		up, err = b.putObject(ctx, in, size, name, progress, false)
+	}
+	if err != nil {
+		// The answer to a complete upload may have been lost. The store then refuses the client's next attempt.
+		if etag, ok := b.findUpload(outer, in, size, name); ok {
+			return etag, nil
+		}
 	}
 	if minio.ToErrorResponse(err).StatusCode == http.StatusPreconditionFailed {
 		return "", fmt.Errorf("%s already has %s", b, name)
@@ -125,6 +133,26 @@ func (b *Bucket) UploadFile(
 		return up.ETag, fmt.Errorf("%s has stored only %d of %d bytes", b, up.Size, size)
 	}
 	return up.ETag, nil
+}
+
+// findUpload returns the store's hash of the object with this name, if that object is known to have the content of in.
+// It downloads the object, since the store's hash depends on the parts and on the store's encryption.
+func (b *Bucket) findUpload(ctx context.Context, in *os.File, size int64, name string) (etag string, ok bool) {
+	limited, cancel := b.requestContext(ctx)
+	defer cancel()
+	info, err := b.client.StatObject(limited, b.opts.Bucket, b.prefix+name, minio.StatObjectOptions{})
+	if err != nil || info.Size != size {
+		return "", false
+	}
+
+	want, got := sha256.New(), sha256.New()
+	if _, err := io.Copy(want, io.NewSectionReader(in, 0, size)); err != nil {
+		return "", false
+	}
+	if err := b.DownloadFile(ctx, name, func(int64) error { return nil }, got); err != nil {
+		return "", false
+	}
+	return info.ETag, bytes.Equal(want.Sum(nil), got.Sum(nil))
 }
 
 // putObject uploads a file. With exclusive, it asks the store to refuse the object if another one of that

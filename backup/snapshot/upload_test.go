@@ -252,3 +252,22 @@ func TestStall(t *testing.T) {
 		}
 	}
 }
+
+// TestUploadWhoseAnswerIsLost has a store that keeps the object, and refuses the client's next attempt.
+func TestUploadWhoseAnswerIsLost(t *testing.T) {
+	s := newTestStore(t)
+	s.after = func(string) { panic(http.ErrAbortHandler) }
+
+	stored, err := Upload(t.Context(), s, write(t, []byte("what is put")), "s-m-1", nil)
+	if err != nil || s.dataOf("s-m-1") != "what is put" {
+		t.Fatalf("got %v, and the store has %q", err, s.dataOf("s-m-1"))
+	}
+	if err := s.Withdraw(t.Context(), stored); err != nil {
+		t.Errorf("the upload cannot be withdrawn: %v", err)
+	}
+
+	s.before = func(name string) { s.put(name, "WHAT IS PUT") }
+	if _, err := Upload(t.Context(), s, write(t, []byte("what is put")), "s-m-2", nil); err == nil {
+		t.Error("another object of the same size counts as the upload")
+	}
+}
