@@ -63,7 +63,8 @@ func OpenBucket(o S3) (*Bucket, error) {
 	clock := new(clockCheck)
 	client, err := minio.New(endpoint, &minio.Options{
 		Creds: credentials.New(keys), Secure: secure, Region: o.Region, BucketLookup: lookupTypes[o.Lookup],
-		Transport: &bucketTransport{inner: transport, clock: clock}, MaxRetries: maxAttempts,
+		Transport:  &busyTransport{inner: &bucketTransport{inner: transport, clock: clock}, limit: o.Timeout},
+		MaxRetries: maxAttempts,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("--s3-endpoint %s: %w", o.Endpoint, err)

@@ -167,3 +167,33 @@ func TestSlowLink(t *testing.T) {
 		must(t, err)
 	})
 }
+
+func TestReadWaitsForABusyStore(t *testing.T) {
+	sim.Run(t, func(t *testing.T, network *sim.Network) {
+		b := newRemoteBucket(t, network)
+		must(t, b.Write(t.Context(), "a", []byte("1")))
+		notices := 0
+		ctx := place.WaitWhileBusy(t.Context(), func(string) { notices++ })
+		read := func(ctx context.Context, busyFor time.Duration) error {
+			end := time.Now().Add(busyFor) // the time is simulated
+			b.Refuse(func(string, string, int64) int {
+				if time.Now().Before(end) {
+					return http.StatusServiceUnavailable
+				}
+				return 0
+			})
+			_, err := b.place.Read(ctx, "a", 10)
+			return err
+		}
+
+		if err := read(ctx, 3*time.Minute); err != nil || notices < 2 {
+			t.Errorf("within --s3-timeout: got %v and %d notices, want the object and several", err, notices)
+		}
+		if err := read(place.WaitWhileBusy(ctx, nil), time.Minute); err == nil {
+			t.Error("a read that should not wait has waited")
+		}
+		if err := read(ctx, 6*time.Minute); err == nil || !strings.Contains(err.Error(), "Service Unavailable") {
+			t.Errorf("beyond --s3-timeout: got %v, want the store's answer", err)
+		}
+	})
+}

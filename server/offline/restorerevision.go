@@ -37,6 +37,7 @@ type Earlier struct {
 
 // search looks into each place once. from is as in Restoring.
 func (e Earlier) search(ctx context.Context, dataDir, from string) *startrev.Search {
+	ctx = place.WaitWhileBusy(ctx, nil) // a place that has died with the cluster must not delay the restore
 	s := &startrev.Search{From: from, HasSourceBackup: len(e.Backups) > 0}
 	s.DataDirs(dataDir)
 	backups := slices.Clone(e.Backups)

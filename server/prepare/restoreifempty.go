@@ -131,7 +131,8 @@ func restoreFolder(c *settings.Config) string {
 
 // restoreFrom restores the newest state in a place. It does nothing if no cluster has used the place.
 func (p *Stages) restoreFrom(ctx context.Context, dest place.Objects) (err error) {
-	first, cancel := context.WithTimeout(ctx, offline.PlaceTimeout)
+	ctx = place.WaitWhileBusy(ctx, func(line string) { p.log.Warn(line) })
+	first, cancel := wait.WhileProgress(ctx, offline.PlaceTimeout)
 	defer cancel()
 	if _, err := dest.Entries(first, "", 0); err != nil {
 		return err

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/urfave/cli/v2"
+
 	"limpet/backup/place"
 	"limpet/cli/copies"
 	"limpet/cli/serverflags"
@@ -99,4 +101,11 @@ func (r machineRestore) takeBucketKeys() {
 	}
 	r.config.doc.Set("s3-access-key", serverflags.TextNode(keys.AccessKey))
 	r.config.s3Secret = keys.SecretKey
+}
+
+// waitWhileBusy makes the command wait for an object store that is busy, and say so.
+func waitWhileBusy(c *cli.Context) {
+	c.Context = place.WaitWhileBusy(c.Context, func(line string) {
+		_, _ = fmt.Fprintf(c.App.ErrWriter, "limpet: %s\n", line)
+	})
 }

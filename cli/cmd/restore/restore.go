@@ -84,6 +84,7 @@ func Command(version string) *cli.Command {
 
 // restore is the action of limpet restore. It reads the options, and handles the signals during the restore.
 func restore(c *cli.Context, version string) error {
+	waitWhileBusy(c)
 	r := new(backupRestore)
 	var err error
 	// This comes first, since flags after -- change the options.

@@ -74,6 +74,7 @@ func SnapshotCommand(version string) *cli.Command {
 		Flags: append(restoreFlags(),
 			&cli.BoolFlag{Name: "force", Usage: "restore an etcd snapshot even if it has the alarm CORRUPT"}),
 		Action: program.WithArguments(1, 1, func(c *cli.Context, args []string) error {
+			waitWhileBusy(c)
 			return restoreFile(c.Context, readOptions(c, version), args[0], nil)
 		}),
 	}
