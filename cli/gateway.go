@@ -83,6 +83,7 @@ func startGateway(c *cli.Context) error {
 	if c.Duration("retry-delay") <= 0 {
 		return cmdline.InvalidValue("retry-delay", c.Duration("retry-delay").String(), "a time such as 1m")
 	}
+	logging.GuardStderr(c.App)
 	log, err := logging.Open("info", "json", "stderr")
 	if err != nil {
 		return err

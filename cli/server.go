@@ -63,12 +63,14 @@ func runServer(c *cli.Context, all []serverflags.Setting, version string) error 
 		_, err := io.WriteString(c.App.Writer, serverflags.Help(serverflags.Flags(all), true))
 		return err
 	}
+	logging.GuardStderr(c.App)
 	settings, err := serverflags.Read(c, all)
 	if err != nil {
 		return err
 	}
 	cfg := settings.Config
-	cfg.Version, cfg.ShowToken = version, func(token string) { showToken(os.Stderr, cfg.DataDir, token) }
+	cfg.Version = version
+	cfg.ShowToken = func(token string) { writeToken(c.App.ErrWriter, cfg.DataDir, tokenToShow(os.Stderr, token)) }
 	cfg.Service = installedService(settings.ConfigFile)
 	cfg.RecoveryKey = os.Getenv(serverflags.RecoveryKeyVariable)
 	cfg.Given = settings.Given(c, all)

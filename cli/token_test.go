@@ -106,13 +106,13 @@ func TestTokenIsNotInALog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = f.Close() }()
-	showToken(f, "/d", aToken)
+	writeToken(f, "/d", tokenToShow(f, aToken))
 	data, err := os.ReadFile(f.Name())
 	if err != nil || bytes.Contains(data, []byte(aToken)) || !bytes.Contains(data, []byte("limpet token show")) {
 		t.Errorf("the log got %q, %v", data, err)
 	}
 	terminal, shown := clitest.OpenTerminal(t)
-	showToken(terminal, "/d", aToken)
+	writeToken(terminal, "/d", tokenToShow(terminal, aToken))
 	buf := make([]byte, 4096)
 	n, err := shown.Read(buf)
 	if err != nil || !bytes.Contains(buf[:n], []byte(aToken)) {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"strings"
+	"sync"
 	"time"
 
 	"limpet/cli/cmdline"
@@ -27,17 +28,13 @@ func Open(level, format, outputs string) (*Logger, error) {
 	if err := log.SetLevel(level); err != nil {
 		return nil, err
 	}
-	out, closeAll, err := logOutput(outputs)
+	w, closeAll, err := openOutputs(outputs, func(output string, lines int) {
+		log.Error("log lines were dropped because the log output stalled", "output", output, "lines", lines)
+	})
 	if err != nil {
 		return nil, err
 	}
-	w := &logQueue{out: out, onDropped: func(lines int) {
-		log.Error("log lines were dropped because the log output stalled", "lines", lines)
-	}}
-	log.close = func() {
-		w.flush()
-		closeAll()
-	}
+	log.close = closeAll
 	opts := &slog.HandlerOptions{Level: log.level, ReplaceAttr: etcdAttr, AddSource: format == "json"}
 	switch format {
 	case "json":
@@ -51,7 +48,7 @@ func Open(level, format, outputs string) (*Logger, error) {
 	return log, nil
 }
 
-// Close waits until all lines are written, and closes the files.
+// Close waits until all lines are written, and closes the files. It gives up an output that hangs.
 func (l *Logger) Close() { l.close() }
 
 // SetLevel sets the level by the names that etcd takes (zapcore.Level.UnmarshalText), in upper or lower case.
@@ -87,34 +84,50 @@ func ToTerminal(outputs string) bool {
 	return true
 }
 
-func logOutput(outputs string) (io.Writer, func(), error) {
-	var ws []io.Writer
-	var files []*os.File
+// openOutputs gives each output its own queue, so that one that hangs or fails does not affect the others.
+func openOutputs(outputs string, onDropped func(output string, lines int)) (io.Writer, func(), error) {
+	var queues []io.Writer
+	var closers []func()
 	closeAll := func() {
-		for _, f := range files {
-			_ = f.Close()
+		var wg sync.WaitGroup
+		for _, closeOne := range closers {
+			// Owner: this call; ends after maxFlushWait at the latest.
+			wg.Go(func() { runBriefly(closeOne) })
 		}
+		wg.Wait()
 	}
-	for _, o := range cmdline.SplitList(outputs) {
-		switch o {
-		case "default", "stderr", "systemd/journal": // systemd takes stderr into its journal
-			ws = append(ws, os.Stderr)
-		case "stdout":
-			ws = append(ws, os.Stdout)
-		default:
-			f, err := os.OpenFile(o, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
-			if err != nil {
-				closeAll()
-				return nil, nil, fmt.Errorf("--log-outputs: %w", err)
+
+	names := cmdline.SplitList(outputs)
+	if len(names) == 0 {
+		names = []string{"stderr"}
+	}
+	for _, name := range names {
+		f, err := openOutput(name)
+		if err != nil {
+			closeAll()
+			return nil, nil, fmt.Errorf("--log-outputs: %w", err)
+		}
+
+		q := &logQueue{out: f, onDropped: func(lines int) { onDropped(name, lines) }}
+		queues = append(queues, q)
+		closers = append(closers, func() {
+			q.flush()
+			if f != os.Stderr && f != os.Stdout {
+				_ = f.Close()
 			}
-			files = append(files, f)
-			ws = append(ws, f)
-		}
+		})
 	}
-	if len(ws) == 0 {
-		return os.Stderr, closeAll, nil
+	return io.MultiWriter(queues...), closeAll, nil
+}
+
+func openOutput(name string) (*os.File, error) {
+	switch name {
+	case "default", "stderr", "systemd/journal": // systemd takes stderr into its journal
+		return os.Stderr, nil
+	case "stdout":
+		return os.Stdout, nil
 	}
-	return io.MultiWriter(ws...), closeAll, nil
+	return os.OpenFile(name, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 }
 
 // etcdAttr gives attributes the names and forms that etcd has, for programs that process its logs.

@@ -32,7 +32,7 @@ func Run(app *cli.App, args []string, removed ...error) int {
 	if code := cmdline.ExitCode(0); errors.As(err, &code) {
 		return int(code)
 	}
-	fmt.Fprintf(os.Stderr, "limpet: %s\n", shell.Filter(err.Error()))
+	_, _ = fmt.Fprintf(app.ErrWriter, "limpet: %v\n", err)
 	switch {
 	case errors.As(err, new(cmdline.UsageError)):
 		return 2

@@ -124,6 +124,7 @@ func runWitness(c *cli.Context, version string) error {
 	if c.NumFlags() == 0 && !c.IsSet("data-dir") {
 		return cli.ShowSubcommandHelp(c)
 	}
+	logging.GuardStderr(c.App)
 	cfg, err := witnessConfig(c, version)
 	inviteErr, ignoresInvite := errors.AsType[unusedInviteError](err)
 	if err != nil && !ignoresInvite {
