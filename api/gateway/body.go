@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -40,6 +41,10 @@ func newJSON(maxBytes int) *jsonMarshaler {
 // Marshal implements runtime.Marshaler. protobuf adds spaces to its JSON in some builds of a program and not
 // in others. They are removed here, so that scripts can search the text.
 func (m *jsonMarshaler) Marshal(v any) ([]byte, error) {
+	if list, ok := v.(*pb.RangeResponse); ok && list.Header != nil && len(list.Kvs) > 0 {
+		return m.marshalRange(list)
+	}
+
 	data, err := m.HTTPBodyMarshaler.Marshal(v)
 	if err != nil {
 		return nil, err

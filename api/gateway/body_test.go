@@ -37,3 +37,24 @@ func FuzzRemoveSpaces(f *testing.F) {
 		}
 	})
 }
+
+func FuzzRangeJSON(f *testing.F) {
+	f.Add([]byte("key"), []byte("\xff\xfe?>"), int64(2), int64(1<<40), int64(-7), true)
+	f.Add([]byte{}, []byte{}, int64(0), int64(0), int64(0), false)
+	f.Fuzz(func(t *testing.T, key, value []byte, create, mod, lease int64, more bool) {
+		kv := &mvccpb.KeyValue{
+			Key: key, Value: value, CreateRevision: create, ModRevision: mod, Version: create + 1, Lease: lease,
+		}
+		resp := &pb.RangeResponse{
+			Header: &pb.ResponseHeader{Revision: mod}, Kvs: []*mvccpb.KeyValue{kv, {Value: value}},
+			More: more, Count: mod,
+		}
+
+		m := newJSON(1)
+		want, wantErr := m.HTTPBodyMarshaler.Marshal(resp)
+		got, err := m.Marshal(resp)
+		if err != nil || wantErr != nil || !bytes.Equal(got, removeSpaces(want)) {
+			t.Errorf("got %s, %v; want %s, %v", got, err, want, wantErr)
+		}
+	})
+}
