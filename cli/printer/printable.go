@@ -14,8 +14,10 @@ func OneLine(b []byte) string {
 	if !shell.IsText(b) {
 		return fmt.Sprintf("x'%x'", b)
 	}
-	return shell.Escape(strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`).Replace(string(b)))
+	return shell.Escape(controlEscaper.Replace(string(b)))
 }
+
+var controlEscaper = strings.NewReplacer("\n", `\n`, "\r", `\r`, "\t", `\t`)
 
 // Printable returns text from elsewhere in one line, without characters that could move a terminal's cursor.
 func Printable(s string) string { return OneLine([]byte(s)) }
