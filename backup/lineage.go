@@ -20,6 +20,12 @@ type Lineage struct {
 	Left string // the line that the member had to leave, or its successor; empty after Accept
 	// IsOlder means that Left had changes that the member lacks. Otherwise it had a second writer.
 	IsOlder bool
+
+	// These let a loss of all restore points be noticed and reported after a restart, see loss.go.
+	BasePlace string // Config.FullPlace; the other three are only about that place
+	Base      string // an object of a base that the place has had
+	LostBase  string
+	LostAtMs  int64
 }
 
 // Lineage returns the current lineage.
@@ -77,7 +83,7 @@ func (s *Shipper) Accept() error {
 	hadLoss := s.endLoss()
 	if s.Lineage().Left == "" {
 		if hadLoss {
-			return nil
+			return s.storeLoss()
 		}
 		return errors.New("nothing to accept on this member: " +
 			"run the command on the node for which limpet doctor reports data-older, second-writer or backup-lost")
@@ -85,6 +91,7 @@ func (s *Shipper) Accept() error {
 
 	defer s.locked(func() { s.stale = true }) // the next list notes From in the place
 	return s.changeLineage(func(l *Lineage) {
+		l.LostBase, l.LostAtMs = "", 0
 		if l.IsOlder || s.cfg.Name != "" {
 			l.From = l.Left
 		}

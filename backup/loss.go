@@ -65,3 +65,38 @@ func (s *Shipper) followBaseLocked(base string) {
 		s.loss = loss{}
 	}
 }
+
+// storeBaseEvery limits how often a newer base alone is worth a write to the member's disk.
+const storeBaseEvery = time.Hour
+
+// storeLoss copies the known base and the loss into the lineage.
+func (s *Shipper) storeLoss() error {
+	return s.changeLineage(func(l *Lineage) {
+		next := *l
+		next.Base, next.LostBase, next.LostAtMs = s.knownBase, s.loss.base, s.lostAtMsLocked()
+		if next.Base != "" {
+			next.BasePlace = s.cfg.FullPlace
+		}
+
+		isOnlyNewer := l.Base != "" && next.BasePlace == l.BasePlace && next.LostAtMs == l.LostAtMs
+		canWait := isOnlyNewer && time.Since(s.baseStoredAt) < storeBaseEvery
+		if next == *l || canWait {
+			return
+		}
+		*l = next
+		s.baseStoredAt = time.Now()
+	})
+}
+
+// loadLoss is the reverse of storeLoss, for a new shipper.
+func (s *Shipper) loadLoss() {
+	l := s.lineage
+	if l.BasePlace != s.cfg.FullPlace {
+		return
+	}
+
+	s.knownBase = l.Base
+	if l.LostAtMs != 0 {
+		s.loss = loss{at: time.UnixMilli(l.LostAtMs), base: l.LostBase}
+	}
+}

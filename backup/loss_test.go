@@ -66,3 +66,31 @@ func TestMemberThatTakesOverNoticesALoss(t *testing.T) {
 	c.ship()
 	leader.wantLoss("after the takeover", true)
 }
+
+func TestLossOutlastsRestarts(t *testing.T) {
+	c := newTestCluster(t, 1)
+	m := c.members[0]
+	shipAndRestart := func() {
+		c.now = c.now.Add(time.Minute)
+		c.put("a", c.now.String())
+		c.ship()
+		check(t, m.storeLoss())
+		m.restart()
+	}
+
+	shipAndRestart()
+	clear(c.place.objects)
+	shipAndRestart()
+	m.wantLoss("after the place was emptied while the member was stopped", true)
+
+	check(t, m.Accept())
+	m.restart()
+	m.wantLoss("after Accept", false)
+
+	shipAndRestart()
+	clear(c.place.objects)
+	m.cfg.FullPlace = "another place"
+	m.restart()
+	shipAndRestart()
+	m.wantLoss("in another, empty place", false)
+}

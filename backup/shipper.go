@@ -152,6 +152,8 @@ type Shipper struct {
 	knownBase string // the last BaseObject of this member, or of another one that ships; empty after a loss
 	loss      loss
 
+	baseStoredAt time.Time // when storeLoss has last changed the lineage
+
 	settingsWarning string // why the settings are not shipped
 }
 
@@ -160,7 +162,7 @@ func NewShipper(cfg Config) *Shipper {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	return &Shipper{
+	s := &Shipper{
 		cfg: cfg, journal: cfg.Store.Journal(), chosen: make(chan struct{}, 1), settingsDue: make(chan struct{}, 1),
 		state: State{
 			Place: cfg.Place.String(), FullPlace: cfg.FullPlace, FromCluster: cfg.FromCluster, Isolated: true,
@@ -169,6 +171,8 @@ func NewShipper(cfg Config) *Shipper {
 		safeAt: time.Now(), filesAt: time.Now(),
 		lineage: cfg.Lineage, process: rand.Uint64(),
 	}
+	s.loadLoss()
+	return s
 }
 
 // State returns the current state. It does not wait for the place.
@@ -263,6 +267,8 @@ func (s *Shipper) slowRetry() time.Duration { return min(4*s.cfg.Interval, 35*ti
 
 // attempt ships what is due, if it is this member's turn.
 func (s *Shipper) attempt(ctx context.Context, w *lineWriter, maxAge time.Duration) error {
+	defer func() { _ = s.storeLoss() }() // after an error, a restart forgets the loss
+
 	var active, stale bool
 	s.locked(func() { active, stale, s.stale = s.active, s.stale, false })
 	if !active {
