@@ -162,6 +162,9 @@ func (q *request) alreadyDone(c *change, op *pb.RequestOp) (*page, error) {
 		return nil, nil
 	}
 	if next.ID < c.current.ID { // the key has changed again
+		if put == nil {
+			return nil, nil // all deletions look alike, so this one may be that of somebody else
+		}
 		return redirect("key", "key", c.Key, "done", next.ID.Rev(), "rev", next.ID.Rev()), nil
 	}
 	return redirect("key", "key", c.Key, "done", next.ID.Rev()), nil

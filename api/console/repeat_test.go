@@ -62,6 +62,12 @@ func testRepeatedChangeIsMadeOnce(t *testing.T, network *sim.Network) {
 	v.open("/ui/edit?key=k").submit("/ui/edit", "value", "")
 	v.tab().open("/ui/delete?key=k").submit("/ui/delete", "step", "apply")
 	v.submit("/ui/edit", "step", "apply").want(409, "deleted in the meantime")
+
+	m.Put("lock", "first")
+	v.open("/ui/delete?key=lock").tab().submit("/ui/delete", "step", "apply")
+	m.Put("lock", "second")
+	v.submit("/ui/delete", "step", "apply").want(409)
+	m.WantValue("lock", "second")
 }
 
 func TestOlderTabLogsOut(t *testing.T) { sim.Run(t, testOlderTabLogsOut) }
