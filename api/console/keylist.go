@@ -70,9 +70,9 @@ func containing(text string) sqlstore.Match {
 	return func(key string) bool { return strings.Contains(searchForm(key), text) }
 }
 
-// searchForm returns text in lower case and in Unicode's composed form. Keyboards send é as one character, but file
+// searchForm returns text in lower case and in Unicode's decomposed form. Keyboards send é as one character, but file
 // names from macOS have an e and a combining accent.
-func searchForm(text string) string { return strings.ToLower(norm.NFC.String(text)) }
+func searchForm(text string) string { return strings.ToLower(norm.NFD.String(text)) }
 
 // listRow is a key, one of its changes, or a folder.
 type listRow struct {

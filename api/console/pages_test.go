@@ -496,6 +496,7 @@ func TestConsoleSearchIgnoresComposition(t *testing.T) {
 		for _, text := range spellings {
 			visit(t, m).open("/ui/keys?find="+url.QueryEscape(text)).want(200, "4 keys contain")
 		}
+		visit(t, m).open("/ui/keys?find=cafe").want(200, "5 keys contain")
 	})
 }
 
