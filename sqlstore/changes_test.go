@@ -121,6 +121,31 @@ func TestChangesOvertaken(t *testing.T) {
 	}
 }
 
+func TestRecentChangesNeedNoWalk(t *testing.T) {
+	s := newStore(t, Config{})
+	fill(t, s, 5000, 1)
+	from := put(s, "/registry/things/0000007", "1")
+	put(s, "/other", "2")
+	put(s, "/registry/things/0000003", "3")
+	put(s, "/registry/things/0000007", "4")
+
+	span := Span{Key: "/registry/"}
+	if keys, ok := s.mem.recentKeys(span, idRange{MakeID(from, 0), MakeID(s.Rev()+1, 0)}); len(keys) != 2 || !ok {
+		t.Errorf("got the keys %q, %v; want two", keys, ok)
+	}
+	for limit, want := range map[int]string{1: "4", 2: "34", 10: "134"} {
+		got := ""
+		more, err := s.View().Changes(ChangesOptions{Span: span, From: from, Limit: limit, Values: true},
+			func(c *Change) error {
+				got += string(c.Value)
+				return nil
+			})
+		if got != want || more != (limit < 3) || err != nil {
+			t.Errorf("with the limit %d: got %s, more %v, %v; want %s", limit, got, more, err, want)
+		}
+	}
+}
+
 func TestChangesBesideACompactionOfOtherRows(t *testing.T) {
 	const changes = 2 * firstPieceRows
 	s := newStore(t, Config{TailBytes: -1})

@@ -33,24 +33,73 @@ func (v View) findChanges(c ChangesOptions, floor int64) (found []changeIDs, dro
 		search.ids.to = min(search.ids.to, c.Before)
 	}
 
-	for from, more := c.Span.Key, true; more; {
-		more = false
-		v.s.mem.eachEntry(from, func(key []byte, e *entry) bool {
-			if !c.Span.Contains(stringOf(key)) {
+	if keys, ok := v.s.mem.recentKeys(c.Span, search.ids); ok {
+		for _, key := range keys {
+			search.addSpan(&v.s.mem, Span{Key: key, Single: true}, c.Match)
+		}
+	} else {
+		search.addSpan(&v.s.mem, c.Span, c.Match)
+	}
+	search.applyLimit()
+	return search.found, search.dropped
+}
+
+const (
+	// maxRecentRows bounds the rows that recentKeys reads under mu.
+	maxRecentRows = 4096
+	// keysPerSearch is how many keys a walk of the index passes in the time that the search for one key takes.
+	keysPerSearch = 16
+)
+
+// recentKeys returns the keys of span that have changed within ids. ok is false if the tail lacks some of these
+// changes, or if it is faster to walk all keys of the span.
+func (m *memState) recentKeys(span Span, ids idRange) (keys []string, ok bool) {
+	cost := m.searchCost(span, ids.from, (ids.to - 1).Rev())
+	if cost.rows > maxRecentRows || cost.rows*keysPerSearch > cost.keys {
+		return nil, false
+	}
+
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if ids.from.Rev() < m.floor.Load() { // cost has not counted these rows
+		return nil, false
+	}
+	for rev := ids.from.Rev(); MakeID(rev, 0) < ids.to; rev++ {
+		c := m.tail.commit(rev)
+		if c == nil || c.IsLarge() {
+			return nil, false
+		}
+		for i := range c.Rows {
+			if span.Contains(c.Rows[i].Key) {
+				keys = append(keys, c.Rows[i].Key)
+			}
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys), true
+}
+
+// addSpan adds the changes of the keys in span that match selects.
+func (s *changeSearch) addSpan(m *memState, span Span, match Match) {
+	for from, isFull := span.Key, true; isFull; {
+		isFull = false
+		m.eachEntry(from, func(key []byte, e *entry) bool {
+			if !span.Contains(stringOf(key)) {
 				return false
 			}
-			if len(search.found) > 2*c.Limit { // this bounds the memory; the sorting must not hold mu
-				from, more = string(key), true
+			if len(s.found) > 2*s.limit { // this bounds the memory; the sorting must not hold mu
+				from, isFull = string(key), true
 				return false
 			}
-			if e.head.id >= search.ids.from && c.Match.selects(key) {
-				search.add(key, e.ids)
+			if e.head.id >= s.ids.from && match.selects(key) {
+				s.add(key, e.ids)
 			}
 			return true
 		})
-		search.applyLimit()
+		if isFull {
+			s.applyLimit()
+		}
 	}
-	return search.found, search.dropped
 }
 
 // add adds the wanted versions of a key. It adds at most one more than the limit, which shows that there are more.
