@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 )
 
-// dominantShare is the part of a prefix's bytes from which a longer prefix is the better explanation. It is clearly
-// above a half, so that chance does not choose between two equal subdirectories.
-const dominantShare = 0.6
+// namedShare is the part of a prefix's bytes from which a longer prefix is the better explanation. Each of three equal
+// subdirectories clearly has it, and each of four clearly has not. So chance does not decide.
+const namedShare = 0.29
 
 // prefixNode is a prefix in the tree of all counted prefixes.
 type prefixNode struct {
@@ -46,7 +47,17 @@ type rowChooser struct {
 	rows    []prefixLoad
 }
 
-// add adds the rows for the keys below n. A child gets rows of its own only if it has dominantShare of what is left of
+// hidesAdvice reports whether a longer prefix has its own cause and remedy, as the resources of Kubernetes have.
+func hidesAdvice(prefix []byte) bool {
+	for _, a := range advice {
+		if len(a.prefix) > len(prefix) && strings.HasPrefix(a.prefix, string(prefix)) {
+			return true
+		}
+	}
+	return false
+}
+
+// add adds the rows for the keys below n. A child gets rows of its own only if it has namedShare of what is left of
 // n. The rest is the row of n. So ten equal subdirectories share a row, and a busy one among them is named.
 //
 // rival is the cost of the largest competitor that n exceeds; 0 if n is not the largest. The first row below n also
@@ -56,8 +67,7 @@ func (c *rowChooser) add(n *prefixNode, rival float64) {
 		return cmp.Or(cmp.Compare(c.cost(b.total), c.cost(a.total)), bytes.Compare(a.name.bytes(), b.name.bytes()))
 	})
 	isNamed := n.name.size > 0 && c.mayRead(n.name.bytes())
-	// The root of Kubernetes explains nothing: each resource has its own cause and its own remedy.
-	splitsAll := !isNamed || string(n.name.bytes()) == registry
+	splitsAll := !isNamed || hidesAdvice(n.name.bytes())
 
 	rest, left := n.own, c.cost(n.total)
 	for i, child := range n.children {
@@ -67,9 +77,12 @@ func (c *rowChooser) add(n *prefixNode, rival float64) {
 			c.add(child, max(rival, c.cost(n.children[1].total)))
 		case splitsAll:
 			c.add(child, rival)
-		case cost >= dominantShare*left && cost > rival:
+		case cost >= namedShare*left && cost > rival:
 			left -= cost
-			c.add(child, max(rival, left))
+			if cost > left {
+				rival = max(rival, left)
+			}
+			c.add(child, rival)
 		default:
 			rest = rest.plus(child.total)
 			continue

@@ -53,6 +53,14 @@ func TestRows(t *testing.T) {
 		"rev_key=900 /config/=100":     {{"rev_key", 1, 900}, config},
 
 		"/app/hot/=700 /app/=200 /config/=100": {{"/app/hot/a", 1, 700}, {"/app/#/a", 20, 200}, config},
+		"/app/beat/=550 /app/=450":             {{"/app/beat/a", 1, 550}, {"/app/#/a", 45, 450}},
+		"/app/lock/=500 /app/job/=400 /app/cfg/=100": {
+			{"/app/lock/#", 9, 500}, {"/app/job/#", 9, 400}, {"/app/cfg/#", 9, 100},
+		},
+		"/registry/pods/=600 /registry/leases/kube-node-lease/=550 /registry/leases/kube-system/=450": {
+			{"/registry/leases/kube-node-lease/#", 9, 550}, {"/registry/leases/kube-system/#", 3, 450},
+			{"/registry/pods/team-#/web", 40, 600},
+		},
 		// Alone, /app/hot/ would be behind /config/.
 		"/app/=130 /config/=100": {{"/app/hot/a", 1, 90}, {"/app/#/a", 4, 40}, config},
 
@@ -97,7 +105,7 @@ func TestFirstRowIsTheLargestCause(t *testing.T) {
 		for i := range 2 + rng.IntN(5) {
 			separator := []string{"/", ":"}[rng.IntN(2)]
 			prefix := fmt.Sprint("cause", i, separator, strings.Repeat("a"+separator, rng.IntN(4)))
-			spread := []int{2, 10, 40, 300, 5000}[rng.IntN(5)]
+			spread := []int{4, 10, 40, 300, 5000}[rng.IntN(5)]
 			all = append(all, traffic{prefix + "#" + separator + "key", spread, 100 + rng.IntN(700)})
 			prefixes = append(prefixes, prefix)
 		}
