@@ -93,4 +93,8 @@ func TestKeyThatLooksLikeAnObjectStaysAKey(t *testing.T) {
 			t.Errorf("%s with --place: got %s, want %s", name, got, want)
 		}
 	}
+
+	t.Setenv("LIMPET_RECOVERY_KEY", "") // now the backup cannot be read
+	m.want("undelete secrets/db --force", "…error: secrets/db may be a plain key in the backup…add -n default")
+	m.want("history secrets/db", ",3 create,…")
 }

@@ -100,7 +100,7 @@ func (h *historyClient) statesOf(ctx context.Context, points [2]historyPoint, na
 	if name.namespace == "" {
 		var err error
 		ofPrefix, err = h.statesAt(ctx, points, prefixRange(name.text))
-		if err != nil || !name.hasForm() {
+		if err != nil || !h.mayBeObject(ctx, name) {
 			return ofPrefix, err
 		}
 		for _, s := range ofPrefix {

@@ -75,8 +75,13 @@ func runHistory(c *cli.Context, h *historyClient, args []string) error {
 		}
 	}
 	if !prefix {
-		if key, err = h.keyOf(c.Context, name); err != nil {
+		var doubt error
+		if key, doubt, err = h.keyOf(c.Context, name); err != nil {
 			return err
+		}
+		if doubt != nil {
+			h.note("this is the history of %s; the backup could not be searched for a plain key %s",
+				printer.Printable(key), printer.Printable(name.text))
 		}
 		search.keys = keyRange{key: key}
 	}

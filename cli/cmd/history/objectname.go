@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/urfave/cli/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"limpet/api/keyhistory"
 	"limpet/cli/cmd/history/revert"
@@ -54,28 +55,45 @@ func (n objectName) hasForm() bool {
 	return kind != "" && name != "" && !strings.Contains(name, "/")
 }
 
-// keyOf returns the key that a name stands for: the plain key if history has it, or else the key of the object.
-func (h *historyClient) keyOf(ctx context.Context, name objectName) (string, error) {
-	if !name.hasForm() || name.namespace == "" && h.mayHaveExisted(ctx, name.text) {
-		return name.text, nil
+// keyOf returns the key that a name stands for: the plain key if history has it, or else the key of the object. In the
+// second case, doubt says why a plain key with that name cannot be ruled out; it is nil if it can.
+func (h *historyClient) keyOf(ctx context.Context, name objectName) (key string, doubt, err error) {
+	if !h.mayBeObject(ctx, name) {
+		return name.text, nil, nil
 	}
 
-	key, err := h.findObject(ctx, name)
-	if key == "" {
-		return name.text, err
+	if name.namespace == "" {
+		isKnown := false
+		search := changeSearch{keys: keyRange{key: name.text}, limit: 1, isSilent: true}
+		err := search.run(ctx, h, func(*keyhistory.Change) error {
+			isKnown = true
+			return nil
+		})
+		if isKnown || err != nil { // the command meets that error again, and reports it
+			return name.text, nil, nil
+		}
+		doubt = search.backupErr
 	}
-	return key, err
+
+	if key, err = h.findObject(ctx, name); key == "" {
+		return name.text, nil, err
+	}
+	return key, doubt, err
 }
 
-// mayHaveExisted reports whether the member or the backup has a change of a key. It is also true after an error, which
-// the command then meets again and reports.
-func (h *historyClient) mayHaveExisted(ctx context.Context, key string) (isKnown bool) {
-	search := changeSearch{keys: keyRange{key: key}, limit: 1, isSilent: true}
-	err := search.run(ctx, h, func(*keyhistory.Change) error {
-		isKnown = true
-		return nil
-	})
-	return isKnown || err != nil
+// mayBeObject is a quick test. It spares most plain keys the search for a Kubernetes cluster among all keys. Custom
+// resources need --namespace unless the member has them below /registry/.
+func (h *historyClient) mayBeObject(ctx context.Context, name objectName) bool {
+	switch {
+	case !name.hasForm():
+		return false
+	case name.namespace != "", revert.HasBuiltInKind(name.text):
+		return true
+	case h.acceptsForeign():
+		return false
+	}
+	found, err := h.readRange(ctx, revert.Registry, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	return err == nil && found.Count > 0
 }
 
 // findObject is objectKey for the newest keys.

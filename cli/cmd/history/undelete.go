@@ -70,8 +70,13 @@ func runUndelete(c *cli.Context, h *historyClient, args []string) error {
 	if err != nil {
 		return err
 	}
-	if key, err = h.keyOf(c.Context, object); err != nil {
+	key, doubt, err := h.keyOf(c.Context, object)
+	if err != nil {
 		return err
+	}
+	if doubt != nil {
+		return fmt.Errorf("%s may be a plain key in the backup, which cannot be read: %w; "+
+			"if you mean the Kubernetes object, add -n default", printer.Printable(object.text), doubt)
 	}
 
 	now, err := h.readRange(c.Context, key)

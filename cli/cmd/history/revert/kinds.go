@@ -39,6 +39,22 @@ func (p path) allows(field string) bool {
 	return field == "metadata.labels" || slices.Contains(fields, field) || slices.Contains(fields, parent)
 }
 
+func (k kind) isCalled(word string) bool {
+	return slices.Contains(k.names, word) || slices.Contains(k.names, strings.TrimSuffix(word, "s"))
+}
+
+// HasBuiltInKind reports whether a name such as deployment/web may be that of an object whose kind needs no definition.
+func HasBuiltInKind(object string) bool {
+	word, _, _ := strings.Cut(strings.ToLower(object), "/")
+	word, _, _ = strings.Cut(word, ".")
+	for _, k := range builtIn() {
+		if k.isCalled(word) {
+			return true
+		}
+	}
+	return false
+}
+
 // ObjectKey returns the key of an object that is named as for kubectl, such as deployment/web or deploy.apps/web. It
 // returns "" if the kind is neither built in nor defined in the cluster.
 func ObjectKey(ctx context.Context, now State, root, object, namespace string) (key string, err error) {
@@ -51,7 +67,7 @@ func ObjectKey(ctx context.Context, now State, root, object, namespace string) (
 		if k.isNamespaced {
 			folder += "/" + cmp.Or(namespace, "default")
 		}
-		if slices.Contains(k.names, word) || slices.Contains(k.names, strings.TrimSuffix(word, "s")) {
+		if k.isCalled(word) {
 			key = cmp.Or(key, root+folder+"/"+name)
 		}
 	}
