@@ -106,7 +106,7 @@ unset_selections() {
 }
 
 # releases prints the commit of each release, the oldest first.
-releases() { awk '/^\| v[0-9]+\.[0-9]+\.[0-9]+ \|/ { print $4 }' CONTRIBUTING.md; }
+releases() { awk '/^\| v[0-9]+\.[0-9]+\.[0-9]+ \|/ { print $4 }' docs/schema.md | uniq; }
 
 # build_programs [NAME|COMMIT]... builds limpet, and the named programs of test/e2e/harness/programs. Tests build a missing program
 # themselves, but the compiler then takes the processors from other tests.

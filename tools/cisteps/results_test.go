@@ -45,7 +45,7 @@ func (c checkout) commit(files map[string]string) string {
 
 // release records a commit as the last release.
 func (c checkout) release(commit string) string {
-	return c.commit(map[string]string{"CONTRIBUTING.md": "| v0.1.0 | " + commit + " | data |\n"})
+	return c.commit(map[string]string{"docs/schema.md": "| v0.1.0 | " + commit + " | data |\n"})
 }
 
 // run runs .ci/run, and checks whether it succeeds.

@@ -7,7 +7,7 @@ type Release struct {
 	Commit  string
 }
 
-// All has the releases in the table of CONTRIBUTING.md, the oldest first.
+// All has the releases in the table of formats in docs/schema.md, the oldest first.
 var All = []Release{
 	{"v0.1.0", "babf9ea"},
 	{"v0.2.0", "4c69d43"},

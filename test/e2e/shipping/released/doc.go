@@ -5,12 +5,12 @@
 // testdata/recordings has files that each release has written, together with the answers that it gave: data
 // directories, a witness's folder, snapshots and backups. TestRecordings starts the current program on them, and
 // compares its answers. TestFormatsAreRecorded checks that they really have each format of the table in
-// CONTRIBUTING.md. These tests build no release. They need tar and zstd, and root for a sandbox that has the paths and
+// docs/schema.md. These tests build no release. They need tar and zstd, and root for a sandbox that has the paths and
 // ports of the recording. All keys and tokens in the recordings were made for them, and protect nothing.
 //
 // To record a new release:
 //
-//  1. Add it to the table in CONTRIBUTING.md, and to releases.All.
+//  1. Add it to the table in docs/schema.md, and to releases.All.
 //  2. If it has a new format, add a row to kinds that writes and opens it, and one to formats that finds it.
 //  3. As root, run this in test/e2e, and commit the new files: go test ./shipping/released -run 'TestRecord$' -record
 //  4. Empty the table intendedDifferences.

@@ -17,7 +17,7 @@ import (
 // evidence checks that the unpacked recording in dir has a format.
 type evidence func(t *testing.T, dir string)
 
-// formats has each item of the table of formats in CONTRIBUTING.md, with the recording that has it.
+// formats has each item of the table of formats in docs/schema.md, with the recording that has it.
 var formats = []struct {
 	version, item, kind string
 	check               evidence
@@ -98,7 +98,7 @@ func TestEachReleaseIsRecorded(t *testing.T) {
 	for _, f := range formats {
 		hasItem[f.version] = true
 	}
-	table := readFile(t, repository+"/CONTRIBUTING.md")
+	table := readFile(t, repository+"/docs/schema.md")
 	for _, r := range releases.All {
 		addsNothing := strings.Contains(table, fmt.Sprintf("| %s | %s | no new format |", r.Version, r.Commit))
 		if !addsNothing && !hasItem[r.Version] {
