@@ -54,8 +54,9 @@ jobs:
       matrix:
         part: [aged, ansible, backup, board, board-three, board-witness, broken, broken-chaos, chaos, console, disaster,
           etcd-common, etcd-ctl, etcd-e2e, etcd-move, fuzz, hosts, install, k3s, kube, measurements, memory-128,
-          memory-256, memory-64, memory-keys, mutants, network, node, pairs, platforms, pods, race, release, released,
-          reproducible-32, reproducible-64, rotations, scenarios, scripts, search, side, sites, stories, unit]
+          memory-256, memory-64, memory-keys, mutants, network, node, pairs-five, pairs-three, pairs-witness, platforms,
+          pods, race, release, released, reproducible-32, reproducible-64, rotations, scenarios, scripts, search, side,
+          sites, stories, unit]
     steps:
       - *checkout
       - *node
