@@ -3,16 +3,16 @@
 //
 // The parts:
 //
-//   - A Node runs raft on one member. hashicorp/raft is the algorithm, internal/raftlog the log.
+//   - A Node runs raft on one member. hashicorp/raft is the algorithm, package raftlog the log.
 //   - The proposer puts commands into entries. Commands that arrive while the log is being written
 //     share the next entry. Each proposer gets the result of its own command when the entry is applied.
 //   - The fsm applies committed entries to the state and the store.
-//   - Package internal/transport carries raft's calls, and sends entries and commits earlier than raft does.
+//   - Package transport carries raft's calls, and sends entries and commits earlier than raft does.
 //   - The reader confirms indexes for linearizable reads, the elector replaces a leader sooner than raft would, the
 //     trimmer bounds the log, and the v2Expirer removes expired v2 keys.
 //   - The fetcher gets committed entries from other members while this member's disk hangs.
-//   - Package internal/raftlog keeps the log, the term and the vote on disk. Package internal/logdir has the other
-//     files of that folder, and package internal/entry the bytes of an entry.
+//   - Package raftlog keeps the log, the term and the vote on disk. Package logdir has the other
+//     files of that folder, and package entry the bytes of an entry.
 //
 // A write waits for one thing on disk, the raft log. SQLite is written later.
 //

@@ -28,7 +28,7 @@ const (
 
 // logGuard lets an entry into a leader's log only in the term that it names, and only once. Any check before raft has
 // stamped the entry is too early: the goroutine may pause, and this member may lead a later term by then. Only raft's
-// main goroutine uses a logGuard. internal/failovermodel checks its rules.
+// main goroutine uses a logGuard. test/models/failovermodel checks its rules.
 //
 // The term travels through raft's queue in Log.Extensions, in 8 bytes, big-endian. It is neither stored nor sent.
 type logGuard struct {

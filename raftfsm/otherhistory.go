@@ -30,7 +30,7 @@ var errReplaced = errors.New("the leader does not have entries that this member 
 //
 // Such a member also uses terms a second time, so that two different entries can have the same index and term. Only
 // their bytes tell them apart. Therefore each leader must send one command that this member has already. DESIGN.md has
-// the argument, and internal/historymodel checks it.
+// the argument, and test/models/historymodel checks it.
 type historyCheck struct {
 	node    *Node
 	atStart raftlog.Position // the last entry that the database had at the start; zero if unknown

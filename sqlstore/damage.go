@@ -39,7 +39,7 @@ var (
 
 func damagef(format string, args ...any) error { return &Damage{Err: fmt.Errorf(format, args...)} }
 
-// sqliteError is an error of SQLite, from internal/sqlite or from the driver that Ask uses.
+// sqliteError is an error of SQLite, from package sqlite or from the driver that Ask uses.
 type sqliteError interface {
 	error
 	Code() int
