@@ -32,8 +32,8 @@ var errOtherHistory = errors.New("it has entries that the nodes never had, or ha
 	"start it with an empty data directory")
 
 // witnessFeed sends the log to a witness during one term of this leader. It reads the log itself, so its batches do
-// not depend on raft's calls. It sends entries only while the boards do not commit them alone. DESIGN.md has the
-// reasons.
+// not depend on raft's calls. It sends entries only while the boards do not commit them alone. witness/DESIGN.md has
+// the reasons.
 type witnessFeed struct {
 	node *Node
 	log  witnessLog

@@ -1,7 +1,7 @@
 // Package logdir answers: do the files in the folder of the raft log fit each other and the database?
 //
 // It has the manifest, which stands in for raft's snapshots, and the images that replace the database. It checks and
-// repairs the folder before raft starts. raftfsm/DESIGN.md has the reasons.
+// repairs the folder before raft starts. raftfsm/raftlog/DESIGN.md has the reasons.
 package logdir
 
 import (

@@ -95,7 +95,7 @@ func examineForStart(cfg Config) (*logState, error) {
 // worstFinding returns the finding that an error should name. Those of segments come last.
 func (s *logState) worstFinding() *raftlog.Damage { return s.Findings[len(s.Findings)-1] }
 
-// logRepair repairs a log before raft starts. DESIGN.md has the reasons.
+// logRepair repairs a log before raft starts. raftfsm/raftlog/DESIGN.md has the reasons.
 type logRepair struct {
 	*logState
 	cfg     Config

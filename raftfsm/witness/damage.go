@@ -17,7 +17,7 @@ import (
 const asideName = "batches" + damage.AsideSuffix
 
 // lostTail says that the witness may have acknowledged entries after the end of its log. It does not know how many.
-// raftfsm/DESIGN.md says why its votes are safe all the same.
+// DESIGN.md says why its votes are safe all the same.
 type lostTail struct {
 	Term   uint64 `json:"term"`   // of all lost entries
 	Sender uint64 `json:"sender"` // the board that has sent them; 0 if unknown

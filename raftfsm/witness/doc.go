@@ -11,6 +11,6 @@
 //  3. An ID belongs to one history of votes. A witness that has lost its state gets a new ID.
 //  4. Damage never makes it vote for a board that may lack an entry which the witness has acknowledged.
 //
-// Package raftfsm decides what the witness is sent, and its DESIGN.md says why nothing is lost. Package cluster
-// makes it a member.
+// DESIGN.md says why nothing is lost. Package raftfsm decides what the witness is sent, and package cluster makes it a
+// member.
 package witness

@@ -1,5 +1,5 @@
 // Package witnessmodel checks whether the rules of the witness are safe, by visiting all states of a small
-// cluster. It tests the design in raftfsm/DESIGN.md and shares no code with the implementation.
+// cluster. It tests the design in raftfsm/witness/DESIGN.md and shares no code with the implementation.
 // rules_test.go has the rules, and invariants_test.go checks in each state:
 //
 //  1. A term has at most one leader.
