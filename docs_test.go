@@ -37,15 +37,15 @@ func threatStatements(t *testing.T) []string {
 	return statements
 }
 
-// TestThreatModelIsProved checks that test/e2e/README.md names tests for each statement of the threat model, in the
+// TestThreatModelIsProved checks that test/e2e/PROOFS.md names tests for each statement of the threat model, in the
 // same order, and that these tests exist.
 func TestThreatModelIsProved(t *testing.T) {
-	_, table, _ := strings.Cut(readText(t, "test/e2e/README.md"), "| statement | proof |\n|---|---|\n")
+	_, table, _ := strings.Cut(readText(t, "test/e2e/PROOFS.md"), "| statement | proof |\n|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(strings.TrimSpace(table), "\n")
 	statements := threatStatements(t)
 	if len(rows) != len(statements) {
-		t.Fatalf("the threat model has %d statements, and test/e2e/README.md has proofs for %d",
+		t.Fatalf("the threat model has %d statements, and test/e2e/PROOFS.md has proofs for %d",
 			len(statements), len(rows))
 	}
 	for i, row := range rows {
@@ -89,11 +89,15 @@ var linkPattern = regexp.MustCompile(`\]\(([^)#:]*)(?:#([^)]*))?\)`)
 
 // TestLinksLeadSomewhere checks that the files and headings exist that the documents link to.
 func TestLinksLeadSomewhere(t *testing.T) {
-	docs, err := filepath.Glob("docs/*.md")
-	if err != nil {
-		t.Fatal(err)
+	docs := []string{"CHANGELOG.md", "SECURITY.md", "cli/cmd/history/revert/DESIGN.md"}
+	for _, pattern := range []string{"docs/*.md", "test/e2e/*.md", "*/DESIGN.md", "*/*/DESIGN.md"} {
+		files, err := filepath.Glob(pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		docs = append(docs, files...)
 	}
-	docs = append(docs, "CHANGELOG.md", "SECURITY.md", "test/e2e/README.md")
+
 	links := 0
 	for _, doc := range append(docs, "README.md", "CONTRIBUTING.md", "ARCHITECTURE.md") {
 		text, err := os.ReadFile(doc)

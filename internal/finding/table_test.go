@@ -49,13 +49,13 @@ func TestEachCommandIsAccountedFor(t *testing.T) {
 		}
 		return string(text)
 	}
-	_, table, _ := strings.Cut(read("README.md"), "\n## Commands of findings\n")
+	_, table, _ := strings.Cut(read("PROOFS.md"), "\n## Commands of findings\n")
 	table, _, _ = strings.Cut(table, "\n## ")
 
 	for id, r := range rows {
 		line := regexp.MustCompile("(?m)^[|].*`" + id + "`").FindString(table)
 		if line == "" && r.level != OK {
-			t.Errorf("test/e2e/README.md lacks %s under Commands of findings", id)
+			t.Errorf("test/e2e/PROOFS.md lacks %s under Commands of findings", id)
 		}
 		file := regexp.MustCompile(`install/\w+\.go`).FindString(line)
 		if file != "" && !strings.Contains(read("shipping/"+file), id) {

@@ -11,5 +11,5 @@
 // With E2E_SUBJECT=etcd, a second etcd takes limpet's place. This checks the tests: they must find no
 // difference.
 //
-// See README.md for the other variables.
+// See TARGETS.md for the other variables.
 package e2e

@@ -4,7 +4,7 @@
 //
 // A whole k3s compiles only with k3s's fork of Kubernetes. So this command calls those packages of k3s that compile
 // with the original, and replaces the code that connects them. Each replacement names the source that it follows.
-// test/e2e/README.md lists both parts.
+// test/e2e/TESTS.md lists both parts.
 //
 // If /opt/k3s/apiserver exists, a server runs the real kube-apiserver and k3s's controllers. Otherwise it runs a
 // lightAPI, which starts much faster.
