@@ -73,7 +73,7 @@ var testedElsewhere = map[string]string{
 	"revert.md":     "TestOnlyBoard in test/e2e/shipping/install",
 	"snapshots.md":  "TestSnapshots in test/e2e/shipping/install",
 	"places.md":     "TestBucketOfTheManual in test/e2e/shipping/install",
-	"reference.md":  "TestK3s, and TestSnapshots in test/e2e/shipping/install",
+	"reference.md":  "TestK3s",
 	"install.md":    "TestGuides and TestPackage in test/e2e/shipping/install",
 	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in test/e2e/shipping/install",
 

@@ -45,7 +45,7 @@ func TestSnapshots(t *testing.T) {
 	r.installThree()
 	r.follow("snapshots.md", "Take a snapshot yourself")
 	r.follow("restore.md", "Go back to an earlier state")
-	r.follow("reference.md", "Restore on three nodes at once")
+	r.follow("restore.md", "Restore on three nodes at once")
 }
 
 // TestBoardDiedBesideWitness replaces one of two boards that share a folder for their backup, and restores both.
