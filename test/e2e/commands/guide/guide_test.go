@@ -57,7 +57,7 @@ var notRun = map[string]string{
 var testedElsewhere = map[string]string{
 	"embedding.md": "TestEmbeddingGuide",
 
-	"k3s.md":        "the tutorials' tests, k3smoves_test.go and k3sreset_test.go in test/e2e/shipping/install",
+	"k3s.md":        "TestK3s; the tutorials' tests, k3smoves_test.go and k3sreset_test.go in shipping/install",
 	"k3s-move.md":   "TestK3sMovesFromEtcd in test/e2e/shipping/install",
 	"tutorial.md":   "TestTutorial and TestFailoverOfAddress in test/e2e/shipping/install",
 	"patroni.md":    "TestFailoverOfPatroni in test/e2e/shipping/install",
@@ -73,7 +73,6 @@ var testedElsewhere = map[string]string{
 	"revert.md":     "TestOnlyBoard in test/e2e/shipping/install",
 	"snapshots.md":  "TestSnapshots in test/e2e/shipping/install",
 	"places.md":     "TestBucketOfTheManual in test/e2e/shipping/install",
-	"reference.md":  "TestK3s",
 	"install.md":    "TestGuides and TestPackage in test/e2e/shipping/install",
 	"witness.md":    "TestWitnessOnOpenWrt and TestWitnessPackage in test/e2e/shipping/install",
 
@@ -95,7 +94,7 @@ var blocksNameBoard = []string{
 
 // guides are the documents with commands, with their number of boards.
 var guides = map[string]int{
-	"getting-started.md": 3, "reference.md": 1, "schema.md": 1, "history.md": 1,
+	"getting-started.md": 3, "k3s.md": 1, "schema.md": 1, "history.md": 1,
 	"backup.md": 1, "security.md": 3, "tried.md": 3,
 }
 
@@ -248,9 +247,6 @@ var foreignFlags = []string{
 func TestFlagsAreInTheReference(t *testing.T) {
 	whole, _ := reference(t)
 	for doc := range documents(t) {
-		if doc == "reference.md" {
-			continue
-		}
 		text, err := os.ReadFile(filepath.Join(docs, doc))
 		if err != nil {
 			t.Fatal(err)
@@ -264,7 +260,7 @@ func TestFlagsAreInTheReference(t *testing.T) {
 }
 
 func TestGettingStarted(t *testing.T)   { runGuide(t, "getting-started.md") }
-func TestK3s(t *testing.T)              { runGuide(t, "reference.md", "Configure k3s by hand") }
+func TestK3s(t *testing.T)              { runGuide(t, "k3s.md", "Configure k3s by hand") }
 func TestSchema(t *testing.T)           { runGuide(t, "schema.md") }
 func TestContinuousBackup(t *testing.T) { runGuide(t, "backup.md") }
 func TestTried(t *testing.T)            { runGuide(t, "tried.md") }

@@ -73,7 +73,7 @@ func TestGuides(t *testing.T) {
 		// TestWitnessOnOpenWrt and TestWitnessPackage run those in witness.md.
 		known := []string{
 			"install.md", "k3s.md", "witness.md", "tutorial.md", "k3s-move.md", "patroni.md", "three-servers.md",
-			"monitoring.md", "restore.md", "theft.md", "security.md", "one-server.md", "reference.md",
+			"monitoring.md", "restore.md", "theft.md", "security.md", "one-server.md",
 			"small-etcd.md",
 			"places.md",
 			"etcd-move.md", "ansible.md",

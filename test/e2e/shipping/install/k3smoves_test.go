@@ -125,7 +125,7 @@ func TestK3sCopyStaysClosed(t *testing.T) {
 	m.Must("test -e /var/lib/limpet/notes.txt")
 }
 
-// TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/reference.md.
+// TestK3sOnOpenPort closes the port of a limpet that k3s uses. Then it types the other ways of docs/k3s.md.
 func TestK3sOnOpenPort(t *testing.T) {
 	t.Parallel()
 	m := newK3sBoard(t)
@@ -158,7 +158,7 @@ func TestK3sOnOpenPort(t *testing.T) {
 	checkSays(t, m.Must("curl -sSL -w '%{url_effective}' http://localhost:2384/ui/"), "/ui/login")
 
 	for block, url := range map[string]string{"unix://": "unix:///run/limpet/limpet.sock", "--auto-tls": limpetTLS} {
-		m.runBlock(blockWith(t, "reference.md", block))
+		m.runBlock(blockWith(t, "k3s.md", block))
 		m.setUpK3s("").MustSucceed()
 		checkSays(t, m.Must("limpet get /registry/k3s"), url)
 	}
