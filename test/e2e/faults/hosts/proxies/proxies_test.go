@@ -1,6 +1,6 @@
 //go:build linux
 
-// Package proxies runs etcdctl and curl through real proxies, with the settings that docs/reference.md shows.
+// Package proxies runs etcdctl and curl through real proxies, with the settings that docs/security.md shows.
 package proxies
 
 import (
@@ -101,7 +101,7 @@ func (s *site) must(err error) {
 
 // writeSettings copies the first block after a title of the guide into a file, and returns its path.
 func (s *site) writeSettings(title string) string {
-	guide, err := os.ReadFile("../../../../../docs/reference.md")
+	guide, err := os.ReadFile("../../../../../docs/security.md")
 	s.must(err)
 	_, rest, _ := strings.Cut(string(guide), "\n"+title+" ")
 	language, block, _ := strings.Cut(strings.Split(rest, "```")[1], "\n")
