@@ -231,8 +231,10 @@ func TestOnlyItsFormRepeatsACode(t *testing.T) {
 		var code loginCode
 		text := code.renew()
 		first := codeSender{"10.0.0.2", "a"}
-		if !code.redeem(text, first) || !code.redeem(text, first) {
-			t.Error("a double click was refused")
+		for click := range 2 {
+			if !code.redeem(text, first) {
+				t.Errorf("click %d of a double click was refused", click+1)
+			}
 		}
 		if code.redeem(text, codeSender{"10.0.0.2", "b"}) || code.redeem(text, codeSender{"10.0.0.3", "a"}) {
 			t.Error("another form or another address has used the code again")
