@@ -13,8 +13,9 @@ import (
 )
 
 // selectionBytes is how many bytes of rows a sorted range keeps before it drops those beyond its limit. Below that,
-// rows that compare as equal have etcd's order, which depends on all rows. Above, the lower keys are preferred.
-const selectionBytes = 512 << 10
+// rows that compare as equal have etcd's order, which depends on all rows. Above, the lower keys are preferred. It
+// is a constant, so that all members give the same answer, and it fits into the answers of a member with 64 MiB.
+const selectionBytes = 2 << 20
 
 // rangeSorted reads a range for which all rows must be seen before the first one can be returned. It keeps them
 // without values, unless it sorts by value.

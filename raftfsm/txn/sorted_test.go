@@ -13,7 +13,7 @@ import (
 
 // TestASortedPageKeepsOnlyItsLimit compares pages of a large range with the beginning of the whole list.
 func TestASortedPageKeepsOnlyItsLimit(t *testing.T) {
-	const keys = 20_000
+	const keys = 36_000
 	m, random := newState(t), rand.New(rand.NewPCG(1, 141))
 	for range 2 * keys {
 		m.state.kv.Begin(0)
@@ -65,7 +65,7 @@ func checkPage(t *testing.T, m *storedState, r *pb.RangeRequest, all []*sqlstore
 	t.Helper()
 	rows, resp, kept := readKeeping(t, m, r)
 	limit := int(r.Limit)
-	if limit < len(all) && kept > 2*selectionBytes {
+	if limit < len(all) && kept > selectionBytes+1000 {
 		t.Errorf("%v: kept %d bytes", r, kept)
 	}
 	if resp.More != (limit < len(all)) || resp.Count < int64(len(all)) {
