@@ -198,7 +198,7 @@ func underLoad(t *testing.T, test func(*load)) {
 		start(l.member)
 		test(l)
 		for began := time.Now(); time.Since(began) < siegeTime; time.Sleep(siegeTime / 10) {
-			l.checkServed("under the load")
+			l.checkServedUnderLoad()
 		}
 		disconnect()
 		l.wg.Wait()
@@ -216,6 +216,27 @@ func (l *load) checkServed(when string) {
 	if err := l.serveOther(); err != nil {
 		l.t.Fatalf("another client %s: %v", when, err)
 	}
+}
+
+// checkServedUnderLoad is like checkServed, but tries again after an error that the load excuses. While the calls of
+// all other connections wait for the log, the member can only make room by closing the one that is between two calls.
+func (l *load) checkServedUnderLoad() {
+	l.t.Helper()
+	err := l.serveOther()
+	for began := time.Now(); l.excuses(err) && time.Since(began) < answerDeadline; {
+		l.t.Logf("another client tries again after: %v", err)
+		time.Sleep(siegeTime / 10)
+		err = l.serveOther()
+	}
+	if err != nil {
+		l.t.Fatalf("another client under the load: %v", err)
+	}
+}
+
+// excuses reports whether err is a refusal or a closed connection under ten times the load. If the member has died,
+// a later check fails.
+func (l *load) excuses(err error) bool {
+	return l.times > 1 && (isRefusal(err) || status.Code(err) == codes.Unavailable)
 }
 
 // serveOther returns an error unless a new client can put and get a value of 100 kB. As clientv3 does, it connects
@@ -273,8 +294,7 @@ func (l *load) callAtOnce(n, conns int, call func(ctx context.Context, conn *grp
 	for i := range n {
 		group.Go(func() error {
 			err := call(ctx, all[i%conns], i)
-			isClosed := status.Code(err) == codes.Unavailable // if the member has died, a later check fails
-			if l.times > 1 && (isRefusal(err) || isClosed) {
+			if l.excuses(err) {
 				refused.Add(1)
 				return nil
 			}
