@@ -376,5 +376,7 @@ func TestNewest(t *testing.T) {
 	if err := os.WriteFile(d.File(high.Name), []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	want(low.Name, "chose "+low.Name, high.Name+" is damaged and was skipped")
+	if s, _, err := findNewest(t.Context(), d, t.TempDir()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("beside a damaged snapshot: got %s, %v; want ErrDamaged", s.Name, err)
+	}
 }

@@ -13,7 +13,8 @@ type RevisionFunc func(file string) (int64, error)
 
 // Newest returns the newest snapshot in a place. If there are several series, note says what was chosen and why. In a
 // bucket the snapshot wins that was stored last. In a folder the highest revision wins, by revisionOf.
-// If that returns a *NoKeyError, the snapshot counts with the revision in it.
+// If that returns a *NoKeyError, the snapshot counts with the revision in it. A damaged snapshot may have the highest
+// revision, so it is an error.
 func Newest(ctx context.Context, p Place, revisionOf RevisionFunc) (s Snapshot, note string, err error) {
 	all, err := p.List(ctx)
 	if err != nil {
@@ -60,15 +61,14 @@ func newestByRevision(
 	ctx context.Context, d Dir, newest []Snapshot, revisionOf RevisionFunc,
 ) (best Snapshot, note string, err error) {
 	highest := int64(-1)
-	damaged := ""
 	for _, s := range newest {
 		revision, err := revisionOf(d.File(s.Name))
 		if noKey, ok := errors.AsType[*NoKeyError](err); ok {
 			revision, err = noKey.Contents.Revision, nil
 		}
 		if errors.Is(err, ErrDamaged) && ctx.Err() == nil {
-			damaged += fmt.Sprintf("; %s is damaged and was skipped", s.Name)
-			continue
+			return Snapshot{}, "", fmt.Errorf("%w. It may be the newest snapshot. To accept an older one, "+
+				"give its name from limpet snapshot list", err)
 		}
 		if err != nil {
 			return Snapshot{}, "", err
@@ -77,12 +77,9 @@ func newestByRevision(
 			best, highest = s, revision
 		}
 	}
-	if highest < 0 {
-		return newest[0], "the newest snapshots of all members and names are damaged", nil
-	}
 	note = fmt.Sprintf("chose %s: revision %d is the highest of %s", best.Name, highest, describeChoice(newest))
-	if best.Name != newest[0].Name && damaged == "" {
+	if best.Name != newest[0].Name {
 		note += fmt.Sprintf(", although %s is newer by its member's clock", newest[0].Name)
 	}
-	return best, note + damaged, nil
+	return best, note, nil
 }
