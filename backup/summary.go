@@ -28,6 +28,8 @@ type Summary struct {
 	OtherKeyRanges []Range `json:"other_key_ranges,omitempty"`
 	// Unlisted is the number of older generations that all other fields leave out. See Line.ListFrom.
 	Unlisted int `json:"-"`
+	// Newest is the newest revision of all segments, also of those that cannot be restored.
+	Newest int64 `json:"-"`
 }
 
 // Range is a part of the history, with both ends.
@@ -64,7 +66,7 @@ func (r *Range) extend(o *object) {
 func (l *Line) Summary() Summary {
 	all, chains := l.objects.sorted(), l.objects.chains()
 	s := Summary{Cluster: l.Cluster(), Objects: len(all), Bytes: totalBytes(all), Problems: l.problems(), Ranges: []Range{}}
-	s.Name, s.Unlisted = l.label.Name, len(l.unlisted)
+	s.Name, s.Unlisted, s.Newest = l.label.Name, len(l.unlisted), l.newestRev()
 	slices.SortStableFunc(all, func(a, b *object) int { return cmp.Or(a.generation-b.generation, compareEnds(a, b)) })
 	for _, o := range all {
 		if n := len(s.Generations); n == 0 || s.Generations[n-1].Number != o.generation {

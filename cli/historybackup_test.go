@@ -191,6 +191,27 @@ func TestBackupWithHole(t *testing.T) {
 	m.want("get a --rev 4", readsBackup+"error: revision 4 is compacted…is damaged…")
 }
 
+// TestBackupWithMissingObject loses the object with revision 3 of 4.
+func TestBackupWithMissingObject(t *testing.T) {
+	cleanEnv(t)
+	place := sim.TempDir(t)
+	m := startPastMember(t, sim.TempDir(t), place, "")
+	for _, word := range []string{"a=2", "a=3", "a=4"} {
+		m.write(word)
+		m.awaitShipped()
+	}
+	m.stop()
+	lost, _ := filepath.Glob(place + "/*/*/*_changes_*")
+	if err := os.Remove(lost[len(lost)-2]); err != nil {
+		t.Fatal(err)
+	}
+
+	const namesGap = "limpet: reading the backup of cluster …is missing (see limpet backup verify)\n"
+	m.want("get a --place "+place, namesGap+"error: the backup is complete only up to revision 2 of 4…")
+	m.want("get a --rev 2 --place "+place, "2\n"+namesGap)
+	m.want("history a --place "+place, ",2 create,"+namesGap+"…")
+}
+
 // TestBackupOfAnotherCluster checks that revisions of another cluster are only used on request.
 func TestBackupOfAnotherCluster(t *testing.T) {
 	cleanEnv(t)

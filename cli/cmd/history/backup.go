@@ -113,7 +113,7 @@ func (h *historyClient) findBackup(ctx context.Context) (*pastBackup, error) {
 		dest.Close()
 		return nil, err
 	}
-	h.note("reading the backup of cluster %s in %s", b.Cluster(), printer.Printable(dest.Name))
+	h.note("reading the backup of cluster %s in %s%s", b.Cluster(), printer.Printable(dest.Name), b.problemText())
 	return b, nil
 }
 
