@@ -45,8 +45,10 @@ func ExportCommand() *cli.Command {
 			"    limpet export --format etcd-snapshot --snapshot backup.db --out etcd.db\n" +
 			"    etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd\n\n" +
 			"The first command reads from a running member, the second from a file written by\n" +
-			"limpet snapshot save. The disk of FILE needs space for twice the data, including a temporary\n" +
-			"copy of limpet's database. --temp-dir puts that copy on another disk.\n\n" +
+			"limpet snapshot save. Clients may have seen later revisions than such a file has, so the command\n" +
+			"then prints flags with which etcdutl raises the revision.\n\n" +
+			"The disk of FILE needs space for twice the data, including a temporary copy of limpet's\n" +
+			"database. --temp-dir puts that copy on another disk.\n\n" +
 			"--to copies the keys of a running limpet, as they are at one revision, to a running etcd.\n" +
 			"Leases keep their remaining time. Then the command compares both sides key by key. etcd\n" +
 			"assigns new revisions, so clients that remember revisions, like the components of\n" +

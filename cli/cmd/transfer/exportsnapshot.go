@@ -158,8 +158,13 @@ func writeEtcdSnapshot(
 	if err := draft.Keep(file, opts.force); err != nil {
 		return err
 	}
+
+	flags := "--data-dir DIR"
+	if opts.snapshot != "" { // clients may have seen later revisions
+		flags += " --bump-revision 1000000000 --mark-compacted"
+	}
 	return opts.PrintResult(exportResult{file, made}, "%s is a snapshot for etcd, %s: %s"+
 		"both sides were compared and are the same: SHA-256 %s\n"+
-		"To make a data directory for etcd, run: etcdutl snapshot restore %[1]s --data-dir DIR\n",
-		file, printer.SizeText(made.Bytes), summaryText(made.Summary), made.Hash)
+		"To make a data directory for etcd, run: etcdutl snapshot restore %[1]s %[5]s\n",
+		file, printer.SizeText(made.Bytes), summaryText(made.Summary), made.Hash, flags)
 }

@@ -30,8 +30,12 @@ func TestExportForEtcd(t *testing.T) {
 	out := mustRun(t, append(live, file)...)
 	if !strings.Contains(out, "1 key, 2 versions of keys, revision 3, never compacted") ||
 		!strings.Contains(out, "2 users, 1 role; authentication is enabled") ||
-		!strings.Contains(out, "etcdutl snapshot restore "+file) {
+		!strings.Contains(out, "etcdutl snapshot restore "+file+" --data-dir DIR\n") {
 		t.Errorf("of a member: %s", out)
+	}
+	out = mustRun(t, "export", "--format", "etcd-snapshot", "--snapshot", backup, "--force", file)
+	if !strings.Contains(out, "--bump-revision 1000000000 --mark-compacted") {
+		t.Errorf("of a snapshot, which may be outdated: %s", out)
 	}
 	var got exportResult
 	if out := mustRun(t, "export", other, "--format=etcd-snapshot", "--snapshot", backup, "-o", "json"); json.Unmarshal([]byte(out), &got) != nil {
