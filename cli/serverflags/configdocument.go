@@ -176,6 +176,10 @@ func (d *Document) Flags() map[string]string {
 
 // Set sets the value of a key, and keeps its comment.
 func (d *Document) Set(key string, value *yaml.Node) {
+	if key == portKey {
+		d.keepPortValues()
+	}
+
 	in, i := d.Find(key)
 	if i < 0 {
 		in.Content = append(in.Content, TextNode(key), value)

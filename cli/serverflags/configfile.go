@@ -35,9 +35,11 @@ func (r *Reader) readContent(c *cli.Context, file string, data []byte) error {
 	if values == nil {
 		values = map[string]yaml.Node{}
 	}
-	if err := addPortFile(file, values); err != nil {
+	port, err := portValues(file, values)
+	if err != nil {
 		return fmt.Errorf("--config-file: %w", err)
 	}
+	maps.Copy(values, port)
 
 	// These flags are new ones: those of the context have taken values from the command line.
 	for _, f := range Flags(Settings()) {

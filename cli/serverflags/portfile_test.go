@@ -40,6 +40,30 @@ func TestReplacedFileKeepsItsPort(t *testing.T) {
 	}
 }
 
+// TestNewAddressKeepsThePortClosed changes the address in a file that relies on its port file.
+func TestNewAddressKeepsThePortClosed(t *testing.T) {
+	const port = "listen-client-urls: https://127.0.0.1:2379\nauto-tls: true\nclient-cert-auth: true\n"
+	cleanEnv(t)
+
+	for config, want := range map[string]bool{
+		"# no keys":                              true,
+		"name: a":                                true,
+		"listen-client-urls:\nclient-cert-auth:": true,
+		"client-cert-auth: false":                false,
+		"listen-client-urls: http://127.0.0.1:1": false,
+	} {
+		d, err := serverflags.ReadDocument(writeWithPortFile(t, config, port), []byte(config))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		d.Set("listen-client-urls", serverflags.TextNode("https://0.0.0.0:2379"))
+		if _, cfg, err := d.Read(); err != nil || cfg.ClientTLS.ClientAuth != want {
+			t.Errorf("with %q, client-cert-auth is %t, %v; want %t", config, cfg.ClientTLS.ClientAuth, err, want)
+		}
+	}
+}
+
 func TestDamagedPortFileOpensNoPort(t *testing.T) {
 	cleanEnv(t)
 	for _, port := range []string{"", "\x00\x00", "auto-tls: true"} {
