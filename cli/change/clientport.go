@@ -1,16 +1,19 @@
 package change
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/k3s"
 	"limpet/cli/program"
 	"limpet/cli/serverflags"
+	"limpet/server/offline"
 	"limpet/server/settings"
 )
 
@@ -95,17 +98,24 @@ func (c *Change) writePortFile() error {
 	return program.WriteWithDirs(serverflags.PortFile(c.file), []byte(text), 0o644, nil)
 }
 
-// hasKeptMember reports whether both the settings and the data of a member are there, as after an uninstallation with
-// --keep-data, or a restore. Its clients expect the port in those settings. Data alone does not tell the port.
-func (c installation) hasKeptMember() bool {
-	return c.before != nil && (hasMember(c.dataDir()) || hasMember(c.old.DataDir))
+// keepsPort reports whether clients expect the port that the existing settings give: after install.sh --restore-from,
+// or if the member in the data has served clients without TLS, as before an uninstallation with --keep-data. Settings
+// beside data prove nothing by themselves, since a tool may have written them anew.
+func (c installation) keepsPort() bool {
+	if c.before == nil {
+		return false
+	}
+
+	urls := offline.ClientURLs(cmp.Or(c.old.DataDir, c.dataDir()))
+	wasOpen := slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, "http:") })
+	return wasOpen || installer("RESTORE_FROM") != ""
 }
 
 // closePort is install.sh's step that gives a new member its client port, and its settings for k3s. If k3s has data,
 // limpet k3s setup adds the latter, and can undo that.
 func (c installation) closePort() error {
 	c.isNewNode = c.Service == nil || c.before == nil
-	if !c.isNewNode || c.hasKeptMember() {
+	if !c.isNewNode || c.keepsPort() {
 		return nil
 	}
 	if err := c.setDefaultPort(); err != nil {
@@ -124,7 +134,7 @@ func (c installation) closePort() error {
 // closePackagePort is closePort for the first installation of a package. It checks no other setting: the operator may
 // correct those later, and must not then start a member with an open port.
 func (c installation) closePackagePort() error {
-	if installer("OWN_SETTINGS") != "" && c.hasKeptMember() {
+	if installer("OWN_SETTINGS") != "" && c.keepsPort() {
 		return nil
 	}
 

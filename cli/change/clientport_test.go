@@ -1,11 +1,16 @@
 package change
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"limpet/server/datadir"
+	"limpet/sqlstore"
 )
 
 // portOf returns "open" if a client of the changed settings needs no certificate, and else "closed".
@@ -58,31 +63,54 @@ func TestOwnCertificateNeedsCAOfClients(t *testing.T) {
 	}
 }
 
+// neverStarted stands for the client URL of a member that has none yet.
+const neverStarted = "-"
+
+// writeMember writes the identity and the database of a member that has advertised a client URL.
+func writeMember(t *testing.T, dir, url string) {
+	t.Helper()
+	id := fmt.Sprintf(`{"format":1,"member_id":"1","cluster_id":"2","fresh":%t}`, url == neverStarted)
+	record := fmt.Sprintf(`{"id":1,"client_urls":[%q]}`, strings.Replace(url, neverStarted, "http://etcd:2379", 1))
+
+	b, err := sqlstore.Build(filepath.Join(dir, datadir.DatabaseFile))
+	if err == nil {
+		err = errors.Join(b.SetRecord("member", "1", []byte(record)), b.Finish(1, -1), b.Publish(),
+			os.WriteFile(filepath.Join(dir, "limpet.json"), []byte(id), 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestPortWithExistingSettings(t *testing.T) {
+	const open, closed = "http://localhost:2379", "https://127.0.0.1:2379"
 	for name, test := range map[string]struct {
-		lines               string
-		hasData, hasService bool
-		want                string
+		lines      string
+		served     string // the client URL of the member in the data; empty: there is no data
+		hasService bool
+		want       string
 	}{
-		"written beforehand":       {"STEP=set", false, false, "closed"},
-		"upgrade":                  {"STEP=set", true, true, "open"},
-		"upgrade of an image":      {"STEP=set", false, true, "open"},
-		"after --keep-data":        {"STEP=set", true, false, "open"},
-		"package":                  {"STEP=package", false, true, "closed"},
-		"package, after a purge":   {"STEP=package", true, true, "closed"},
-		"package, own settings":    {"STEP=package; OWN_SETTINGS=true", false, true, "closed"},
-		"package, own member":      {"STEP=package; OWN_SETTINGS=true", true, true, "open"},
-		"package, own client URLs": {"STEP=package; listen-client-urls: http://localhost:1", false, true, "open"},
+		"written beforehand":       {"STEP=set", "", false, "closed"},
+		"written anew":             {"STEP=set", closed, false, "closed"},
+		"after an import":          {"STEP=set", neverStarted, false, "closed"},
+		"after --restore-from":     {"STEP=set; RESTORE_FROM=/mnt", neverStarted, false, "open"},
+		"upgrade":                  {"STEP=set", open, true, "open"},
+		"upgrade of an image":      {"STEP=set", "", true, "open"},
+		"after --keep-data":        {"STEP=set", open, false, "open"},
+		"package":                  {"STEP=package", "", true, "closed"},
+		"package, after a purge":   {"STEP=package", open, true, "closed"},
+		"package, own settings":    {"STEP=package; OWN_SETTINGS=true", "", true, "closed"},
+		"package, written anew":    {"STEP=package; OWN_SETTINGS=true", closed, true, "closed"},
+		"package, own member":      {"STEP=package; OWN_SETTINGS=true", open, true, "open"},
+		"package, own client URLs": {"STEP=package; listen-client-urls: http://localhost:1", "", true, "open"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, _ := installed(t, strings.Split(test.lines, "; ")...)
 			if test.hasService {
 				c.Service = new(Service)
 			}
-			if test.hasData {
-				if err := os.Mkdir(filepath.Join(c.dataDir(), "limpet.db"), 0o700); err != nil {
-					t.Fatal(err)
-				}
+			if test.served != "" {
+				writeMember(t, c.dataDir(), test.served)
 			}
 
 			isDone, err := InstallStep(t.Context(), c.Change, Options{})

@@ -13,7 +13,6 @@ import (
 	"limpet/raftfsm/txn"
 	"limpet/server/datadir"
 	"limpet/server/settings"
-	"limpet/sqlstore"
 )
 
 // CheckPeers greets the other members and the witness of a stopped member, at their last known addresses. It returns
@@ -53,11 +52,7 @@ func CheckPeers(ctx context.Context, cfg settings.Config) error {
 
 // checkWitness is CheckPeers for the witness, whose address is only in the database.
 func checkWitness(ctx context.Context, local *cluster.Local, c *settings.Start) error {
-	var found txn.Found
-	database := filepath.Join(c.DataDir, datadir.DatabaseFile)
-	_, err := sqlstore.ReadRecords(database, func(kind, _ string, data []byte) error {
-		return found.AddRecord(kind, data)
-	})
+	found, _, err := readMembers(filepath.Join(c.DataDir, datadir.DatabaseFile))
 	i := slices.IndexFunc(found.Members, func(m *txn.Member) bool { return m.Witness })
 	if err != nil || i < 0 || c.Keyring == nil {
 		return nil // the start repairs or reports a database that cannot be read

@@ -2,19 +2,19 @@ package offline
 
 import (
 	"net/url"
+	"path/filepath"
+	"slices"
 
 	"limpet/internal/site"
 	"limpet/raftfsm/txn"
+	"limpet/server/datadir"
 	"limpet/sqlstore"
 )
 
 // ReadOrigin returns the cluster of a database that no process writes, its revision and its members, as the origin of
 // a cluster that is restored from it.
 func ReadOrigin(database string) (site.Origin, error) {
-	var found txn.Found
-	extent, err := sqlstore.ReadRecords(database, func(kind, _ string, data []byte) error {
-		return found.AddRecord(kind, data)
-	})
+	found, extent, err := readMembers(database)
 	o := site.Origin{From: site.ID(found.Cluster), FromRevision: extent.Rev}
 	for _, m := range found.Members {
 		for _, text := range m.PeerURLs {
@@ -24,6 +24,26 @@ func ReadOrigin(database string) (site.Origin, error) {
 		}
 	}
 	return o, err
+}
+
+// ClientURLs returns the client URLs that the member in a data directory has advertised last. It returns none if the
+// member has never started, or if its data cannot be read.
+func ClientURLs(dir string) []string {
+	id, _ := datadir.ReadIdentity(dir)
+	found, _, _ := readMembers(filepath.Join(dir, datadir.DatabaseFile))
+	i := slices.IndexFunc(found.Members, func(m *txn.Member) bool { return m.ID == id.Member() })
+	if i < 0 || id.Fresh {
+		return nil
+	}
+	return found.Members[i].ClientURLs
+}
+
+// readMembers returns the cluster, the members and the extent of a database that no process writes.
+func readMembers(database string) (found txn.Found, extent sqlstore.Extent, err error) {
+	extent, err = sqlstore.ReadRecords(database, func(kind, _ string, data []byte) error {
+		return found.AddRecord(kind, data)
+	})
+	return found, extent, err
 }
 
 // restoredSite returns the state of a member that was restored from source, and begins at the revision first. given
