@@ -75,7 +75,7 @@ func (c *Change) checkEncrypted(ctx context.Context, next settings.Config) error
 		return fmt.Errorf("the backup in %s is encrypted, and cannot continue without its key. "+
 			"Keep --backup-public-key, or give another --backup with --backup-public-key none", place)
 	}
-	if c.wantsNoKey {
+	if c.wantsNoKey || has[publicKeyFlag] == encryption.NoKey {
 		return nil
 	}
 
@@ -93,13 +93,20 @@ func (c *Change) checkEncrypted(ctx context.Context, next settings.Config) error
 	return nil
 }
 
-// checkKey calls checkEncrypted before install.sh has made a user or a directory.
-func (c installation) checkKey(ctx context.Context) error {
+// checkKey calls checkEncrypted before an installation has made a user or a directory. For a new member, a destination
+// is new also if the file has it already.
+func (c installation) checkKey(ctx context.Context, isFirst bool) error {
 	_, next, err := c.Read()
 	if err != nil || installer("RESTORE_FROM") != "" { // Apply reports the error, and a restore brings its key
 		return nil
 	}
-	return c.checkEncrypted(ctx, next)
+
+	change := *c.Change
+	if isFirst && !hasMember(c.dataDir()) {
+		blank := settings.DefaultConfig()
+		change.before, change.old.Backup, change.old.Snapshots = nil, blank.Backup, blank.Snapshots
+	}
+	return change.checkEncrypted(ctx, next)
 }
 
 // clusterHasPlainBackup reports whether other members already upload to place without a key.

@@ -2,6 +2,7 @@ package change
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -131,9 +132,9 @@ func (c installation) closePort() error {
 	return err
 }
 
-// closePackagePort is closePort for the first installation of a package. It checks no other setting: the operator may
-// correct those later, and must not then start a member with an open port.
-func (c installation) closePackagePort() error {
+// closePackagePort is closePort for the first installation of a package. It does not check whether the member can
+// start: the operator may correct the settings later, and must not then start a member with an open port.
+func (c installation) closePackagePort(ctx context.Context) error {
 	if installer("OWN_SETTINGS") != "" && c.keepsPort() {
 		return nil
 	}
@@ -152,7 +153,7 @@ func (c installation) closePackagePort() error {
 	if c.hasDefaultPort() {
 		c.say("limpet: %s", c.certificateSteps())
 	}
-	return nil
+	return c.checkKey(ctx, true)
 }
 
 const certificateSteps = `Clients need a certificate; sudo limpet has one. For a program or another etcdctl%[1]s:

@@ -40,13 +40,14 @@ func InstallStep(ctx context.Context, change *Change, o Options) (isDone bool, e
 		c.say("%s", owned)
 		c.warnOfLostSettings()
 		return true, cmp.Or(c.checkIdentity(), c.checkRestore(), c.checkDisk("data-dir", c.dataDir(), c.old.DataDir),
-			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir), c.checkNewDataDir(), c.checkKey(ctx))
+			c.checkDisk("wal-dir", c.Value("wal-dir"), c.old.WALDir), c.checkNewDataDir(),
+			c.checkKey(ctx, c.Service == nil))
 	case "set":
 		c.makeToken(o)
 		err = c.closePort()
 		return err != nil, err
 	case "package":
-		return true, c.closePackagePort()
+		return true, c.closePackagePort(ctx)
 	case "finish":
 		return true, c.finishInstall(ctx)
 	case "warn":

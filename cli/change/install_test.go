@@ -1,6 +1,7 @@
 package change
 
 import (
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -93,6 +94,37 @@ func TestInstallRefuses(t *testing.T) {
 		t.Run(words, func(t *testing.T) {
 			if _, err := runStep(t, "check", words); (err != nil) != want {
 				t.Errorf("got %v, want a refusal: %v", err, want)
+			}
+		})
+	}
+}
+
+// TestBackupOfFileWrittenFirst installs a node whose config.yaml has a destination already.
+func TestBackupOfFileWrittenFirst(t *testing.T) {
+	for name, test := range map[string]struct {
+		lines                          string
+		hasData, hasService, isRefused bool
+	}{
+		"install.sh":   {"STEP=check; backup: /mnt", false, false, true},
+		"package":      {"STEP=package; backup: /mnt", false, true, true},
+		"bucket":       {"STEP=check; s3-bucket: boards", false, false, true},
+		"without key":  {"STEP=check; backup: /mnt; backup-public-key: none", false, false, false},
+		"upgrade":      {"STEP=check; backup: /mnt", true, true, false},
+		"kept data":    {"STEP=check; backup: /mnt", true, false, false},
+		"package, too": {"STEP=package; backup: /mnt", true, true, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c, _ := installed(t, strings.Split("FORCE_MEMORY=true; "+test.lines, "; ")...)
+			if test.hasService {
+				c.Service = new(Service)
+			}
+			if test.hasData {
+				writeMember(t, c.dataDir(), "http://localhost:2379")
+			}
+
+			_, err := InstallStep(t.Context(), c.Change, Options{})
+			if isRefused := strings.Contains(fmt.Sprint(err), "would be unencrypted"); isRefused != test.isRefused {
+				t.Errorf("got %v; want a refusal: %t", err, test.isRefused)
 			}
 		})
 	}
