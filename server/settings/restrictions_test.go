@@ -40,3 +40,25 @@ func TestRestrictionThatAdmitsEveryoneIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// TestRemedyForRestrictionIsComplete makes only the changes that one refusal names.
+func TestRemedyForRestrictionIsComplete(t *testing.T) {
+	for _, side := range []SideTLS{{ClientAuth: true}, {AllowedCNs: []string{"app"}}} {
+		cfg := DefaultConfig()
+		cfg.DataDir = t.TempDir()
+		cfg.ClientTLS = side
+		refusal := fmt.Sprint(cfg.Validate())
+
+		if strings.Contains(refusal, "write https") {
+			cfg.ListenClientURLs = []string{"https://127.0.0.1:2379"}
+		}
+		if strings.Contains(refusal, "add --client-cert-auth") {
+			cfg.ClientTLS.ClientAuth = true
+		}
+		cfg.AutoTLS = strings.Contains(refusal, "--auto-tls")
+
+		if err := cfg.Validate(); err != nil {
+			t.Errorf("the remedy in %q leads to: %v", refusal, err)
+		}
+	}
+}

@@ -305,11 +305,18 @@ func (c *Config) checkClientRestrictions() error {
 		return nil
 	}
 
+	wantsCert := c.ClientTLS.ClientAuth || c.ClientTLS.TrustedCA != ""
 	var cause string
 	switch {
 	case clientport.FirstTLS(c.ClientURLs()) == "":
 		cause = open[0] + " has no TLS: write https in the client URLs"
-	case !c.ClientTLS.ClientAuth && c.ClientTLS.TrustedCA == "":
+		if !wantsCert {
+			cause += ", and add --client-cert-auth"
+		}
+		if c.ClientTLS.Cert == "" && !c.AutoTLS {
+			cause += ". TLS needs --auto-tls, or --cert-file and --key-file"
+		}
+	case !wantsCert:
 		cause = "clients need no certificate: add --client-cert-auth"
 	default:
 		return nil
