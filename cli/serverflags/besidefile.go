@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -44,8 +45,9 @@ func CheckBesideFile(args []string, variables map[string]string, inFile settings
 }
 
 // check returns an error if b has a restriction that the file lacks. The member would admit callers that its owner
-// means to keep out.
+// means to keep out. The error names all such restrictions, in one line.
 func (b besideFile) check(inFile settings.Config) error {
+	var remedies []string
 	for _, s := range Settings() {
 		key := cmp.Or(s.NewerName, s.Name)
 		source, text := b.lookUp(s.Name)
@@ -64,11 +66,15 @@ func (b besideFile) check(inFile settings.Config) error {
 		wanted := given.Config.Flags().Find(key).Text()
 		admitsAll := wanted == settings.DefaultFlags().Find(key).Text() || wanted == "*"
 		if !admitsAll && wanted != inFile.Flags().Find(key).Text() {
-			return fmt.Errorf("%s restricts access, but would be ignored beside a configuration file: "+
-				"write %q into that file, or remove %[1]s", source, key+": "+wanted)
+			remedies = append(remedies, fmt.Sprintf("set %q in that file, or remove %s", key+": "+wanted, source))
 		}
 	}
-	return nil
+
+	if len(remedies) == 0 {
+		return nil
+	}
+	return fmt.Errorf("flags and variables that restrict access would be ignored beside a configuration file: %s",
+		strings.Join(remedies, "; "))
 }
 
 // lookUp returns the flag or variable that gives a setting, and its text. source is empty if there is none.

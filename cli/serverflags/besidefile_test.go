@@ -12,10 +12,10 @@ import (
 // before a restart must agree.
 func TestRestrictionBesideFile(t *testing.T) {
 	for _, c := range []struct{ file, given, want string }{
-		{"", "--client-cert-auth", `write "client-cert-auth: true" into that file, or remove --client-cert-auth`},
+		{"", "--client-cert-auth", `set "client-cert-auth: true" in that file, or remove --client-cert-auth`},
 		{"", "ETCD_CLIENT_CERT_AUTH=true", "remove ETCD_CLIENT_CERT_AUTH"},
 		{"", "LIMPET_CLIENT_CERT_AUTH=perhaps", `invalid value "perhaps"`},
-		{"", "--ca-file=/ca.crt", `write "trusted-ca-file: /ca.crt"`},
+		{"", "--ca-file=/ca.crt", `set "trusted-ca-file: /ca.crt"`},
 		{"", "--peer-cert-allowed-cn=a", "remove --peer-cert-allowed-cn"},
 		{"client-cert-allowed-cn: [a, b]", "--client-cert-allowed-cn=a", "remove --client-cert-allowed-cn"},
 
@@ -52,5 +52,18 @@ func TestRestrictionBesideFile(t *testing.T) {
 				t.Errorf("the start with %q: got %v, want %s", c.file, err, c.want)
 			}
 		})
+	}
+}
+
+func TestAllRestrictionsBesideFileAreNamed(t *testing.T) {
+	cleanEnv(t)
+	t.Setenv("ETCD_TRUSTED_CA_FILE", "/ca.crt")
+	file := writeFile(t, "f", "name: a\n")
+
+	_, _, err := readServerFlags(t, "--config-file", file, "--client-cert-auth")
+	for _, want := range []string{"remove --client-cert-auth", "remove ETCD_TRUSTED_CA_FILE"} {
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }
