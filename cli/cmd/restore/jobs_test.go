@@ -119,6 +119,7 @@ func TestRefusalsChangeNothing(t *testing.T) {
 		{nil, berlinLine + "--rev 99", "it has:"},
 		{nil, berlinLine + "--data-dir ROOT/etc/tls", "in its data directory"},
 		{nil, berlinLine + "-- --snapshot-schedule never", "could not start with the restored settings"},
+		{nil, berlinLine + "-- --snapshot-schedule never", "--unset KEY after --"},
 		{nil, machineLine + "--cluster oslo", "the backup is not encrypted"},
 		{nil, machineLine + "--cluster oslo -- --backup ROOT/nas", "would get unencrypted data"},
 		{nil, machineLine + "--cluster oslo -- --s3-bucket new", "would get unencrypted data"},

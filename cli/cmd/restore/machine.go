@@ -129,7 +129,11 @@ func (r machineRestore) writeAndCheckKeys(context.Context) error {
 		return err
 	}
 	if err := r.config.doc.Check(r.opts.Err, serverflags.Settings()); err != nil {
-		return fmt.Errorf("the member could not start with the restored settings: %w", err)
+		remedy := ". To change a setting, give its flag or --unset KEY after --"
+		if newmember.InstallerRestores() {
+			remedy = "" // install.sh takes these flags without --
+		}
+		return fmt.Errorf("the member could not start with the restored settings: %w%s", err, remedy)
 	}
 	return nil
 }
