@@ -84,7 +84,8 @@ An empty text asks for nothing: it may be an unset variable, or an earlier chart
 {{- end }}
 
 {{- if and $old.backup (not $new.backup) (not (has "none" (list $backup.place $backup.claim))) }}
-{{- $losses = append $losses (printf "the backup in %s would end: set the values under backup again, or backup.place=none" $old.backup) }}
+{{- $value := ternary "claim" "place" (hasPrefix "the claim " $old.backup) }}
+{{- $losses = append $losses (printf "the backup in %s would end: set the values under backup again, or backup.%s=none" $old.backup $value) }}
 {{- end }}
 {{- if and $old.bucket (not $new.bucket) (ne (toString $values.s3.bucket) "none") }}
 {{- $losses = append $losses (printf "the snapshots in the bucket %s would end: set the values under s3 again, or s3.bucket=none" $old.bucket) }}

@@ -44,7 +44,7 @@ var upgrades = map[string][]step{
 		{command: "new --reuse-values" + newImage, want: isPlain + ";claimName: nas;LIMPET_S3_BUCKET"},
 		{command: "new --reuse-values --set backup.claim=other", refusal: "the claim other would be unencrypted"},
 		{command: "new --reuse-values --set s3.endpoint=other", refusal: "boards at other would be unencrypted"},
-		{command: "new --reuse-values --set backup.claim=", refusal: "backup.place=none"},
+		{command: "new --reuse-values --set backup.claim=", refusal: "backup.claim=none"},
 		{
 			command: "new --reuse-values --set backup.claim=other,backup.publicKey=none",
 			want:    "claimName: other;!PUBLIC_KEY",
