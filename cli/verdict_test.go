@@ -108,6 +108,15 @@ func TestStatusFailsWithoutAVerdict(t *testing.T) {
 	}
 }
 
+func TestStatusOfAPortWithOnlyGRPC(t *testing.T) {
+	cleanEnv(t)
+	at, _ := runMember(t, sim.TempDir(t), func(c *server.Config) {
+		c.ListenClientHTTPURLs = []string{"http://127.0.0.2:0"}
+	})
+
+	wantTexts(t, mustRun(t, "status", "--endpoints", at), "leader")
+}
+
 func TestStatusExpectsNoVerdictOfEtcd(t *testing.T) {
 	etcd := httptest.NewServer(http.NotFoundHandler())
 	defer etcd.Close()
