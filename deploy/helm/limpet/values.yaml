@@ -13,7 +13,8 @@ storage:
   className: ""
 
 # How long old versions of keys are kept; 0: until a client compacts, or the quota is full.
-historyRetention: 24h
+# Without a value it is 24h, and an upgrade of a release with another time is refused.
+historyRetention:
 
 token:
   # Secret that has the cluster's token under the key token.
@@ -51,7 +52,8 @@ backup:
   # The public key from limpet backup key, also for s3.bucket; none: no encryption. A new destination needs one of them.
   publicKey: ""
   # A member with an empty volume restores from the backup. Only for replicas: 1.
-  restoreIfEmpty: false
+  # true or false. Without a value it does not, and an upgrade of a release that does is refused.
+  restoreIfEmpty:
   # Secret that has the recovery key under the key recovery-key. With publicKey, a restore needs it.
   recoveryKeySecret: limpet-recovery-key
 

@@ -28,7 +28,9 @@
 {{- end }}
 
 {{- $hasKey := not (empty (get $env "LIMPET_BACKUP_PUBLIC_KEY")) }}
-{{- dict "clientURLs" (get $env "LIMPET_LISTEN_CLIENT_URLS") "backup" $backup "place" $place "bucket" $bucket "hasKey" $hasKey | toJson }}
+{{- $facts := dict "clientURLs" (get $env "LIMPET_LISTEN_CLIENT_URLS") "backup" $backup "place" $place "bucket" $bucket "hasKey" $hasKey }}
+{{- $_ := set $facts "retention" (get $env "LIMPET_AUTO_COMPACTION_RETENTION") }}
+{{- set $facts "restoresIfEmpty" (hasKey $env "LIMPET_RESTORE_IF_EMPTY") | toJson }}
 {{- end }}
 
 {{- /* limpet.installed is limpet.describe for the installed members, with their number as replicas. isScaled says that
@@ -60,7 +62,7 @@ kubectl scale has set that number. Without a cluster, as in helm template, nothi
 {{- set $installed "isScaled" $isScaled | toJson }}
 {{- end }}
 
-{{- /* limpet.checkLosses fails if the StatefulSet .set would have fewer members, copies or encryption than the
+{{- /* limpet.checkLosses fails if the StatefulSet .set would have fewer members, copies, history or encryption than the
 installed one, or a new unencrypted copy, unless a value asks for that. It names all such values at once.
 
 An empty text asks for nothing: it may be an unset variable, or an earlier chart's default after --reuse-values. */ -}}
@@ -89,6 +91,12 @@ An empty text asks for nothing: it may be an unset variable, or an earlier chart
 {{- end }}
 {{- if and $old.bucket (not $new.bucket) (ne (toString $values.s3.bucket) "none") }}
 {{- $losses = append $losses (printf "the snapshots in the bucket %s would end: set the values under s3 again, or s3.bucket=none" $old.bucket) }}
+{{- end }}
+{{- if and $old.restoresIfEmpty $new.backup (kindIs "invalid" $backup.restoreIfEmpty) }}
+{{- $losses = append $losses "an empty member would no longer restore itself: set backup.restoreIfEmpty to true, or to false" }}
+{{- end }}
+{{- if and $old.retention (ne $old.retention $new.retention) (kindIs "invalid" $values.historyRetention) }}
+{{- $losses = append $losses (printf "history would be kept for %s: set historyRetention to that, or to %s again" $new.retention $old.retention) }}
 {{- end }}
 
 {{- $setKey := "set backup.publicKey to a key from limpet backup key, or to none for no encryption. In the chart, that value replaces limpet backup enable" }}

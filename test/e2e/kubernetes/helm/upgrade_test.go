@@ -81,6 +81,19 @@ var upgrades = map[string][]step{
 		{command: "new --reset-then-reuse-values", want: "LIMPET_EXPECT_WITNESS"},
 		{command: "new --set replicas=2,witness.enabled=false", want: "!LIMPET_EXPECT_WITNESS"},
 	},
+	"history": {
+		{command: "old --set historyRetention=0"},
+		{command: "new" + newImage, refusal: "historyRetention to that, or to 0 again"},
+		{command: "new --reset-then-reuse-values", want: `value: "0"`},
+		{command: "new --set historyRetention=24h", want: "value: 24h"},
+		{command: "new" + newImage, want: "value: 24h"},
+	},
+	"restoring": {
+		{command: "old --set replicas=1,backup.claim=nas,backup.restoreIfEmpty=true"},
+		{command: "new --set replicas=1,backup.claim=nas", refusal: "backup.restoreIfEmpty"},
+		{command: "new --reset-then-reuse-values", want: "LIMPET_RESTORE_IF_EMPTY"},
+		{command: "new --set replicas=1,backup.claim=nas,backup.restoreIfEmpty=false", want: "!RESTORE_IF_EMPTY"},
+	},
 	"orphans": {
 		{command: "old --set replicas=4"},
 		{command: "kubectl wait --for=create --timeout=5m pod/limpet-0 pod/limpet-1 pod/limpet-2 pod/limpet-3"},
