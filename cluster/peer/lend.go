@@ -50,7 +50,7 @@ func (p *Port) Lend(id uint64) {
 
 // lend makes a connection, waits until the borrower calls over it, and serves the call.
 func (p *Port) lend(id uint64) {
-	c := p.newLentConn(p.ctx, Lend, id)
+	c := p.newLentConn(p.ctx, Lend, id, func(string) {})
 	p.mu.Lock()
 	p.unusedLent[id]--
 	p.mu.Unlock()
@@ -61,7 +61,10 @@ func (p *Port) lend(id uint64) {
 }
 
 // spare is a connection with the purpose Spare that is being made, or waits for its use.
-type spare struct{ cancel context.CancelFunc }
+type spare struct {
+	cancel context.CancelFunc
+	addr   string // empty until it is made; guarded by Port.mu
+}
 
 // LendSpare makes a spare connection to the process that has sent answer, unless it has one. It returns at once. The
 // port does this itself for members that it calls by their ID.
@@ -79,12 +82,16 @@ func (p *Port) lendSpare(answer *Answer, replace bool) {
 		old.cancel()
 	}
 	ctx, cancel := context.WithCancel(p.ctx)
-	s := &spare{cancel}
+	s := &spare{cancel: cancel}
 	p.spares[id] = s
 	// Owner: Port; ends with the connection.
 	p.wg.Go(func() {
 		defer cancel()
-		c := p.newLentConn(ctx, Spare, id)
+		c := p.newLentConn(ctx, Spare, id, func(addr string) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			s.addr = addr
+		})
 		p.mu.Lock()
 		if p.spares[id] == s {
 			delete(p.spares, id)
@@ -98,9 +105,9 @@ func (p *Port) lendSpare(answer *Answer, replace bool) {
 }
 
 // newLentConn makes a connection to member id and waits until that member needs it. It returns nil if this
-// fails, or ctx ends first.
-func (p *Port) newLentConn(ctx context.Context, purpose Purpose, id uint64) *conn {
-	c, _, err := p.dialFirst(ctx, purpose, id, p.cfg.Addresses(id))
+// fails, or ctx ends first. Before it waits, it calls onMade with the member's address.
+func (p *Port) newLentConn(ctx context.Context, purpose Purpose, id uint64, onMade func(addr string)) *conn {
+	c, answer, err := p.dialFirst(ctx, purpose, id, p.cfg.Addresses(id))
 	if err != nil {
 		return nil
 	}
@@ -109,6 +116,7 @@ func (p *Port) newLentConn(ctx context.Context, purpose Purpose, id uint64) *con
 		return nil
 	}
 	c.lent = true
+	onMade(answer.Route.Address)
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	_, err = io.ReadFull(c, make([]byte, 1))
 	if !stop() || err != nil {

@@ -56,7 +56,7 @@ func (p *Port) noteRoute(answer *Answer) {
 // checkRoute lends member id a spare connection if it has none. If a connection to it does not use the first of its
 // addresses that works, it moves the traffic there. So that returns to its network after an outage.
 func (p *Port) checkRoute(ctx context.Context, id uint64) {
-	defer func() { p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: p.Route(id)}, false) }()
+	defer p.checkSpare(id)
 	addrs := p.cfg.Addresses(id)
 	if p.Route(id).told != p.cfg.Self().Addresses {
 		p.tellAddresses(ctx, id, addrs)
@@ -79,6 +79,16 @@ func (p *Port) checkRoute(ctx context.Context, id uint64) {
 	p.noteRoute(answer)
 	p.clients.retire(id)
 	p.open.closeMatching(func(c *conn) bool { return c.callee == id && c.ownRaft && c.addr != answer.Route.Address })
+}
+
+// checkSpare lends member id a spare connection if it has none at the address in use.
+func (p *Port) checkSpare(id uint64) {
+	p.mu.Lock()
+	route, s := p.routes[id], p.spares[id]
+	isElsewhere := s != nil && s.addr != "" && s.addr != route.Address
+	p.mu.Unlock()
+
+	p.lendSpare(&Answer{Hello: Hello{ID: id}, Route: route}, isElsewhere)
 }
 
 // tellAddresses sends member id a greeting. Connections may last for months, and it would not learn of new addresses.

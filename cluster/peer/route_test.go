@@ -47,6 +47,28 @@ func TestSpareConnection(t *testing.T) {
 	}
 }
 
+// TestSpareFollowsTheRoute has a spare connection that was made while the first address did not answer.
+func TestSpareFollowsTheRoute(t *testing.T) {
+	simulate(t, func(t *testing.T, w *network) {
+		second := w.listen()
+		a := w.open(0xa)
+		b := w.open(0xb, func(c *Config) { c.Listeners = append(c.Listeners, second) })
+		a.mustProbe(t, 0xb)
+		w.setAddresses(0xb, second.Addr().String())
+		a.lendSpare(&Answer{Hello: Hello{ID: 0xb}, Route: a.Route(0xb)}, true)
+		time.Sleep(time.Second)
+
+		w.setAddresses(0xb, b.addr(), second.Addr().String())
+		a.mustProbe(t, 0xb)
+		time.Sleep(time.Second)
+		a.open.each(func(c *conn) {
+			if c.addr == second.Addr().String() {
+				t.Error("a connection still uses the second address")
+			}
+		})
+	})
+}
+
 // TestSpareOfAnEndedProcess checks that callers do not wait for connections that will never be lent.
 func TestSpareOfAnEndedProcess(t *testing.T) {
 	simulate(t, func(t *testing.T, w *network) {
