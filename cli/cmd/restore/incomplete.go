@@ -25,10 +25,13 @@ func (r *backupRestore) checkComplete(m backup.Moment) error {
 	if len(m.Problems) > 0 {
 		cause = m.Problems[0]
 	}
+	loss := plural.Count(m.Newest-m.Revision, "revision")
+	if !m.Time.IsZero() { // the revision of an empty store has no time
+		loss += " after " + backupplace.MomentText(m.Time)
+	}
 	return fmt.Errorf("the backup is complete only up to revision %d of %d: %s. Nothing was restored.\n"+
-		"If another copy of the backup is complete, restore that one. To accept the loss of %s after %s, %s",
-		m.Revision, m.Newest, cause,
-		plural.Count(m.Newest-m.Revision, "revision"), backupplace.MomentText(m.Time), r.repeatAdvice(m.Revision))
+		"If another copy of the backup is complete, restore that one. To accept the loss of %s, %s",
+		m.Revision, m.Newest, cause, loss, r.repeatAdvice(m.Revision))
 }
 
 // repeatAdvice tells the user to repeat the command with --rev. It shows the whole command, unless that has a secret,
