@@ -139,6 +139,9 @@ func (c installation) closePackagePort(ctx context.Context) error {
 		return nil
 	}
 
+	if c.Value("data-dir") == "" { // the service cannot write to the default of limpet server
+		c.Set("data-dir", c.defaultDataDir())
+	}
 	if err := c.setDefaultPort(); err != nil {
 		return err
 	}
