@@ -243,6 +243,11 @@ func TestRollingUpgradeAndRollback(t *testing.T) {
 		boards[0].waitFinding("survives-loss")
 		checkShared(boards, &keys, "rolled-back-"+m.Name())
 	}
+
+	// The uninstaller of the new release would ask the old program with flags that it lacks.
+	steps := witness.Must("/root/here/limpet help upgrade/go-back-to-an-older-version")
+	witness.typeLine(printedCommand(t, steps, `INSTALL_LIMPET_SKIP_DOWNLOAD=true sh install\.sh`))
+	witness.Must("limpet-witness-uninstall.sh --keep-data")
 }
 
 // TestRollback takes a new installation back to the previous release, and uninstalls that.
