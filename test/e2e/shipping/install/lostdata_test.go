@@ -62,6 +62,8 @@ func TestSoleMemberLosesItsData(t *testing.T) {
 			m.Must("limpet member erase --yes --data-dir /srv/limpet && install -d -m 700 -o limpet /srv/limpet")
 			m.Must(system.start)
 			m.checkWrites("1")
+			m.Must(system.stop + " && rm -r /srv/limpet/* /var/lib/limpet.site/cluster.json && " + system.start)
+			m.checkWrites("1")
 
 			m.Must("limpet-uninstall.sh --force")
 			m.Install(from, "").MustSucceed()
