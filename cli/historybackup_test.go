@@ -207,9 +207,13 @@ func TestBackupWithMissingObject(t *testing.T) {
 	}
 
 	const namesGap = "limpet: reading the backup of cluster …is missing (see limpet backup verify)\n"
-	m.want("get a --place "+place, namesGap+"error: the backup is complete only up to revision 2 of 4…")
+	m.want("get a --place "+place, namesGap+"…error: the backup is complete only up to revision 2 of 4…")
 	m.want("get a --rev 2 --place "+place, "2\n"+namesGap)
 	m.want("history a --place "+place, ",2 create,"+namesGap+"…")
+
+	folders, _ := filepath.Glob(place + "/cluster-*")
+	m = startPastMember(t, sim.TempDir(t), "", "")
+	m.want("revert --prefix a --rev 2 --dry-run --place "+place+" --cluster "+filepath.Base(folders[0]), "…create 1 key…")
 }
 
 // TestBackupOfAnotherCluster checks that revisions of another cluster are only used on request.

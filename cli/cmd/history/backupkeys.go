@@ -44,12 +44,9 @@ func (h *historyClient) backupState(
 	if err != nil {
 		return nil, err
 	}
-	if s := b.Summary(); point.rev == 0 && m.Revision == s.Ranges[len(s.Ranges)-1].To {
+	if ranges := b.Summary().Ranges; point.rev == 0 && m.Revision == ranges[len(ranges)-1].To {
 		end := fmt.Sprintf("the backup ends with revision %d of %s", m.Revision, timeText(m.Time))
 		switch {
-		case point.at.IsZero() && m.Revision < s.Newest:
-			return nil, fmt.Errorf("the backup is complete only up to revision %d of %d; "+
-				"give --rev %[1]d if you mean that state", m.Revision, s.Newest)
 		case tooOld != nil && tooOld.isAfter(m.Revision):
 			return nil, fmt.Errorf("%s; see limpet backup status", end)
 		case tooOld != nil:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -87,10 +88,19 @@ func (h *historyClient) backupIsCloser(ctx context.Context, point historyPoint, 
 
 // stateAtRevision is stateAt without the time, so it needs only etcd's API. Revision 0 is the newest one.
 func (h *historyClient) stateAtRevision(ctx context.Context, rev int64, scope keyRange) (*state, error) {
-	if h.onlyBackup() {
-		return h.backupState(ctx, historyPoint{rev: rev}, scope, nil)
+	if !h.onlyBackup() {
+		return h.memberState(keyhistory.Moment{Revision: rev}, scope), nil
 	}
-	return h.memberState(keyhistory.Moment{Revision: rev}, scope), nil
+
+	s, err := h.backupState(ctx, historyPoint{rev: rev}, scope, nil)
+	if err != nil || rev != 0 {
+		return s, err
+	}
+	if newest := h.backup.Summary().Newest; s.Revision < newest {
+		return nil, fmt.Errorf("the backup is complete only up to revision %d of %d; "+
+			"give --rev %[1]d if you mean that state", s.Revision, newest)
+	}
+	return s, nil
 }
 
 // memberState returns the keys at a revision without asking for it. Revision 0 is the newest one, until a
