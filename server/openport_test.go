@@ -7,6 +7,7 @@ import (
 
 	"limpet/internal/finding"
 	"limpet/internal/site"
+	"limpet/server/offline"
 	"limpet/server/rejoin"
 	"limpet/test/testbed/testtime"
 )
@@ -71,5 +72,23 @@ func testPlainPeerPortWarnsWithK3s(t *testing.T) {
 			})
 		})
 		m.put("/bootstrap/0123456789ab", "sealed")
+	}
+}
+
+// TestDataRecordsAClosedPort closes the port of a member that goes on advertising a URL without TLS.
+func TestDataRecordsAClosedPort(t *testing.T) { simulate(t, testDataRecordsAClosedPort) }
+
+func testDataRecordsAClosedPort(t *testing.T) {
+	open := newConfig(t)
+	open.AdvertiseClientURLs = open.ListenClientURLs
+	closed := open
+	closed.AutoTLS, closed.ClientTLS.ClientAuth = true, true
+	closed.ListenClientURLs = []string{strings.Replace(open.ListenClientURLs[0], "http:", "https:", 1)}
+
+	for i, cfg := range []Config{open, closed, open} {
+		start(t, cfg).stop()
+		if got, want := offline.WasOpen(cfg.DataDir), !cfg.AutoTLS; got != want {
+			t.Errorf("after start %d, WasOpen is %t, want %t", i+1, got, want)
+		}
 	}
 }

@@ -208,7 +208,7 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	if err != nil {
 		return nil, err
 	}
-	if err := p.dir.SaveHasLog(); err != nil {
+	if err := p.dir.SaveRunning(len(c.OpenClientURLs()) == 0); err != nil {
 		a.log.Debug("the identity could not be written; the next start tries again", "error", err)
 	}
 	r := &replica{appliedState: a, self: self, node: node, port: p.port}

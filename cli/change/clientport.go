@@ -8,7 +8,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 
 	"limpet/cli/cmdline"
 	"limpet/cli/k3s"
@@ -103,13 +102,7 @@ func (c *Change) writePortFile() error {
 // or if the member in the data has served clients without TLS, as before an uninstallation with --keep-data. Settings
 // beside data prove nothing by themselves, since a tool may have written them anew.
 func (c installation) keepsPort() bool {
-	if c.before == nil {
-		return false
-	}
-
-	urls := offline.ClientURLs(cmp.Or(c.old.DataDir, c.dataDir()))
-	wasOpen := slices.ContainsFunc(urls, func(url string) bool { return strings.HasPrefix(url, "http:") })
-	return wasOpen || installer("RESTORE_FROM") != ""
+	return c.before != nil && (installer("RESTORE_FROM") != "" || offline.WasOpen(cmp.Or(c.old.DataDir, c.dataDir())))
 }
 
 // closePort is install.sh's step that gives a new member its client port, and its settings for k3s. If k3s has data,

@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"limpet/internal/site"
 	"limpet/raftfsm/txn"
@@ -26,16 +27,20 @@ func ReadOrigin(database string) (site.Origin, error) {
 	return o, err
 }
 
-// ClientURLs returns the client URLs that the member in a data directory has advertised last. It returns none if the
-// member has never started, or if its data cannot be read.
-func ClientURLs(dir string) []string {
+// WasOpen reports whether the member in a data directory has last served clients without TLS. It is false if the
+// member has never started, or if its data does not tell.
+func WasOpen(dir string) bool {
 	id, _ := datadir.ReadIdentity(dir)
-	found, _, _ := readMembers(filepath.Join(dir, datadir.DatabaseFile))
-	i := slices.IndexFunc(found.Members, func(m *txn.Member) bool { return m.ID == id.Member() })
-	if i < 0 || id.Fresh {
-		return nil
+	if id.Fresh || id.Closed {
+		return false
 	}
-	return found.Members[i].ClientURLs
+
+	// Releases up to v0.11.0 do not set Closed, so the advertised URLs must agree.
+	found, _, _ := readMembers(filepath.Join(dir, datadir.DatabaseFile))
+	isPlain := func(url string) bool { return strings.HasPrefix(url, "http:") }
+	return slices.ContainsFunc(found.Members, func(m *txn.Member) bool {
+		return m.ID == id.Member() && slices.ContainsFunc(m.ClientURLs, isPlain)
+	})
 }
 
 // readMembers returns the cluster, the members and the extent of a database that no process writes.
