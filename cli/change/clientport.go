@@ -128,13 +128,13 @@ func (c installation) closePort() error {
 // closePackagePort is closePort for the first installation of a package. It does not check whether the member can
 // start: the operator may correct the settings later, and must not then start a member with an open port.
 func (c installation) closePackagePort(ctx context.Context) error {
-	if installer("OWN_SETTINGS") != "" && c.keepsPort() {
-		return nil
-	}
-
 	if c.Value("data-dir") == "" { // the service cannot write to the default of limpet server
 		c.Set("data-dir", c.defaultDataDir())
 	}
+	if installer("OWN_SETTINGS") != "" && c.keepsPort() {
+		return c.Write(io.Discard, c.before)
+	}
+
 	if err := c.setDefaultPort(); err != nil {
 		return err
 	}

@@ -192,17 +192,23 @@ func TestAdvertisedURLFollowsThePort(t *testing.T) {
 
 // TestPackageAddsDataDir has settings that were written before the package was installed, and name only the port.
 func TestPackageAddsDataDir(t *testing.T) {
-	c, _ := installed(t, "STEP=package", "OWN_SETTINGS=true", "listen-client-urls: http://127.0.0.1:2379")
-	c.Unset("data-dir")
-	if _, err := InstallStep(t.Context(), c.Change, Options{}); err != nil {
-		t.Fatal(err)
-	}
+	const url = "http://127.0.0.1:2379"
+	for _, hasData := range []bool{false, true} {
+		c, _ := installed(t, "STEP=package", "OWN_SETTINGS=true", "listen-client-urls: "+url)
+		if hasData {
+			writeMember(t, c.dataDir(), url)
+		}
+		c.Unset("data-dir")
+		if _, err := InstallStep(t.Context(), c.Change, Options{}); err != nil {
+			t.Fatal(err)
+		}
 
-	stored, err := Begin(c.file, io.Discard, io.Discard)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, want := stored.Value("data-dir"), "/var/lib/limpet"; got != want {
-		t.Errorf("data-dir is %q, want %q", got, want)
+		stored, err := Begin(c.file, io.Discard, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, want := stored.Value("data-dir"), "/var/lib/limpet"; got != want {
+			t.Errorf("with data %t, data-dir is %q, want %q", hasData, got, want)
+		}
 	}
 }
