@@ -106,7 +106,11 @@ func (c installation) checkKey(ctx context.Context, isFirst bool) error {
 		blank := settings.DefaultConfig()
 		change.before, change.old.Backup, change.old.Snapshots = nil, blank.Backup, blank.Snapshots
 	}
-	return change.checkEncrypted(ctx, next)
+	err = change.checkEncrypted(ctx, next)
+	if err != nil && c.before != nil && change.before == nil {
+		return fmt.Errorf("%w. In %s, these flags are keys, as in %s: none", err, c.file, publicKeyFlag)
+	}
+	return err
 }
 
 // clusterHasPlainBackup reports whether other members already upload to place without a key.
