@@ -67,7 +67,7 @@ func newestByRevision(
 			revision, err = noKey.Contents.Revision, nil
 		}
 		if errors.Is(err, ErrDamaged) && ctx.Err() == nil {
-			return Snapshot{}, "", fmt.Errorf("%w. It may be the newest snapshot. To accept an older one, "+
+			return Snapshot{}, "", fmt.Errorf("%w. It may be the newest snapshot. To use another one, "+
 				"give its name from limpet snapshot list", err)
 		}
 		if err != nil {
