@@ -96,7 +96,7 @@ An empty text asks for nothing: it may be an unset variable, or an earlier chart
 {{- $losses = append $losses "an empty member would no longer restore itself: set backup.restoreIfEmpty to true, or to false" }}
 {{- end }}
 {{- if and $old.retention (ne $old.retention $new.retention) (kindIs "invalid" $values.historyRetention) }}
-{{- $losses = append $losses (printf "history would be kept for %s: set historyRetention to that, or to %s again" $new.retention $old.retention) }}
+{{- $losses = append $losses (printf "history would be kept for %[1]s: set historyRetention=%[2]s again, or historyRetention=%[1]s" $new.retention $old.retention) }}
 {{- end }}
 
 {{- $setKey := "set backup.publicKey to a key from limpet backup key, or to none for no encryption. In the chart, that value replaces limpet backup enable" }}

@@ -83,7 +83,7 @@ var upgrades = map[string][]step{
 	},
 	"history": {
 		{command: "old --set historyRetention=0"},
-		{command: "new" + newImage, refusal: "historyRetention to that, or to 0 again"},
+		{command: "new" + newImage, refusal: "historyRetention=0 again, or historyRetention=24h"},
 		{command: "new --reset-then-reuse-values", want: `value: "0"`},
 		{command: "new --set historyRetention=24h", want: "value: 24h"},
 		{command: "new" + newImage, want: "value: 24h"},
