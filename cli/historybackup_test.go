@@ -213,7 +213,8 @@ func TestBackupWithMissingObject(t *testing.T) {
 
 	folders, _ := filepath.Glob(place + "/cluster-*")
 	m = startPastMember(t, sim.TempDir(t), "", "")
-	m.want("revert --prefix a --rev 2 --dry-run --place "+place+" --cluster "+filepath.Base(folders[0]), "…create 1 key…")
+	from := " --place " + place + " --cluster " + filepath.Base(folders[0])
+	m.want("revert --prefix a --rev 2 --dry-run"+from, "…create 1 key…")
 }
 
 // TestBackupOfAnotherCluster checks that revisions of another cluster are only used on request.
