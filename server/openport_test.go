@@ -75,14 +75,14 @@ func testPlainPeerPortWarnsWithK3s(t *testing.T) {
 	}
 }
 
-// TestDataRecordsAClosedPort closes the port of a member that goes on advertising a URL without TLS.
+// TestDataRecordsAClosedPort gives TLS to a member that goes on advertising a URL without TLS.
 func TestDataRecordsAClosedPort(t *testing.T) { simulate(t, testDataRecordsAClosedPort) }
 
 func testDataRecordsAClosedPort(t *testing.T) {
 	open := newConfig(t)
 	open.AdvertiseClientURLs = open.ListenClientURLs
 	closed := open
-	closed.AutoTLS, closed.ClientTLS.ClientAuth = true, true
+	closed.AutoTLS = true
 	closed.ListenClientURLs = []string{strings.Replace(open.ListenClientURLs[0], "http:", "https:", 1)}
 
 	for i, cfg := range []Config{open, closed, open} {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -208,7 +209,8 @@ func openReplica(ctx context.Context, a *appliedState, p *peering, start *cluste
 	if err != nil {
 		return nil, err
 	}
-	if err := p.dir.SaveRunning(len(c.OpenClientURLs()) == 0); err != nil {
+	isPlain := func(url string) bool { return strings.HasPrefix(url, "http:") }
+	if err := p.dir.SaveRunning(!slices.ContainsFunc(c.OpenClientURLs(), isPlain)); err != nil {
 		a.log.Debug("the identity could not be written; the next start tries again", "error", err)
 	}
 	r := &replica{appliedState: a, self: self, node: node, port: p.port}
