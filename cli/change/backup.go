@@ -108,7 +108,7 @@ func (c installation) checkKey(ctx context.Context, isFirst bool) error {
 	}
 	err = change.checkEncrypted(ctx, next)
 	if err != nil && c.before != nil && change.before == nil {
-		return fmt.Errorf("%w. In %s, these flags are keys, as in %s: none", err, c.file, publicKeyFlag)
+		return fmt.Errorf("%w. In %s, that is the line %s: VALUE", err, c.file, publicKeyFlag)
 	}
 	return err
 }
