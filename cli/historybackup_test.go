@@ -207,7 +207,7 @@ func TestBackupWithMissingObject(t *testing.T) {
 	}
 
 	const namesGap = "limpet: reading the backup of cluster …is missing (see limpet backup verify)\n"
-	m.want("get a --place "+place, namesGap+"…error: the backup is complete only up to revision 2 of 4…")
+	m.want("get a --place "+place, namesGap+"error: the backup is complete only up to revision 2 of 4…")
 	m.want("get a --rev 2 --place "+place, "2\n"+namesGap)
 	m.want("history a --place "+place, ",2 create,"+namesGap+"…")
 

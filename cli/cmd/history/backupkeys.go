@@ -53,7 +53,7 @@ func (h *historyClient) backupState(
 		case !h.needsNoMember && !b.isForeign && h.hasLaterRevision(ctx, point, m.Revision):
 			return nil, fmt.Errorf("%s, and keys were changed between that revision and the requested time; "+
 				"give --rev %d if you mean that state, or omit --place and --cluster", end, m.Revision)
-		default:
+		case m.Revision >= b.Summary().Newest: // otherwise findBackup has named the missing object
 			h.note("%s", end)
 		}
 	}
