@@ -153,13 +153,14 @@ func serveThroughStall(t *testing.T, c *Cluster, asLeader bool, kind stallKind) 
 	m.waitValue("new", "at the end", false)
 	s.checkPages()
 	s.checkWatchdog()
-	if text := m.Process.Log.Text(); kind.name == frozen.name && strings.Contains(text, "reloaded") {
+	m.waitLog("reloaded") // the standard error does not wait for the file
+	if kind.name == frozen.name && s.checkReloadInFile(ctx) == nil {
 		t.Error("the log was written, so the disk has not stalled")
 	}
 	kind.end(m)
 
 	lease.stop()
-	m.waitLog("reloaded")
+	s.Eventually("the reload in the log file", s.checkReloadInFile)
 	s.checkSQL()
 	s.checkNoDamage()
 	rev := s.put("new", "after")
@@ -171,6 +172,15 @@ func serveThroughStall(t *testing.T, c *Cluster, asLeader bool, kind stallKind) 
 	c.RestorePower(m)
 	m.WaitReady()
 	s.compareHashes(ctx, rev)
+}
+
+// checkReloadInFile returns an error unless the log on the member's disk says that the member has reloaded.
+func (s *stallTest) checkReloadInFile(context.Context) error {
+	text, err := os.ReadFile(logFile(s.m))
+	if err == nil && !strings.Contains(string(text), "reloaded") {
+		return errors.New("the log file does not have it")
+	}
+	return err
 }
 
 // put repeats the write if it fails, as it may when the leader changes. It returns the revision.
