@@ -75,7 +75,7 @@ func (c *Change) checkEncrypted(ctx context.Context, next settings.Config) error
 		return fmt.Errorf("the backup in %s is encrypted, and cannot continue without its key. "+
 			"Keep --backup-public-key, or give another --backup with --backup-public-key none", place)
 	}
-	if c.wantsNoKey || has[publicKeyFlag] == encryption.NoKey {
+	if c.wantsNoKey {
 		return nil
 	}
 
@@ -105,6 +105,7 @@ func (c installation) checkKey(ctx context.Context, isFirst bool) error {
 	if isFirst && !hasMember(c.dataDir()) {
 		blank := settings.DefaultConfig()
 		change.before, change.old.Backup, change.old.Snapshots = nil, blank.Backup, blank.Snapshots
+		change.wantsNoKey = c.wantsNoKey || c.Value(publicKeyFlag) == encryption.NoKey
 	}
 	err = change.checkEncrypted(ctx, next)
 	if err != nil && c.before != nil && change.before == nil {
