@@ -206,6 +206,6 @@ func (s *slowStory) loseLinks(boards ...*board) {
 	for _, b := range s.memberBoards() {
 		w := s.writeSteadily(b)
 		defer w.stop()
-		s.within("a write at "+b.name+" after the outage", w.hasWritten, toFailOver, s.forWitness())
+		s.within("a write at "+b.name+" after the outage", w.hasWritten, toFailOver, s.forWitness(), s.forRivals())
 	}
 }

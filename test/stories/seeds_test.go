@@ -19,7 +19,7 @@ var failedSeeds = []struct {
 	seeds []uint64
 }{
 	{"Stories", tell, []uint64{262, 414, 1014288}},
-	{"PoorLinks", tellOnPoorLinks, []uint64{1799183713015}},
+	{"PoorLinks", tellOnPoorLinks, []uint64{1799183713015, 1799570565095}},
 	{"OwnerErrs", tellOfErringOwner, []uint64{
 		118, 156, 291, 339, 359, 1799147613066, 1799164409049, 1799164409056, 1799164409068, 1799171917018,
 		1799173750096, 1799184726032,

@@ -32,6 +32,9 @@ type budget struct{ timeouts, syncs time.Duration }
 var (
 	toWrite    = budget{2, 20}
 	toFailOver = budget{6, 30}
+	// toLoseTerm is added for five voters on long lines. A rival's newer term can reach the winner of an election
+	// before the winner's first entry reaches that rival. With so many rivals, that may happen twice.
+	toLoseTerm = budget{3, 12}
 	// toUseWitness is added if the witness is needed. Each change of its state takes four syncs.
 	toUseWitness = budget{2, 30}
 	toRestart    = budget{10, 70}
@@ -156,6 +159,13 @@ func (s *slowStory) demandVoters(after string, b budget) {
 	s.demandWrite("all voters have returned", toWrite, s.forWitness())
 }
 
+func (s *slowStory) forRivals() budget {
+	if s.shape.members == 5 && s.line.Delay >= far.Delay {
+		return toLoseTerm
+	}
+	return budget{}
+}
+
 func (s *slowStory) forWitness() budget {
 	if s.witness {
 		return toUseWitness
@@ -190,7 +200,7 @@ func (s *slowStory) awaitLeader() (leader *board) {
 	s.within("a leader", func() bool {
 		leader = s.leader()
 		return leader != nil
-	}, toFailOver)
+	}, toFailOver, s.forRivals())
 	return leader
 }
 
@@ -200,7 +210,7 @@ func (s *slowStory) loseLeader(how string, beforeKill func(*board)) {
 	s.step("the leader is %s", leader.name)
 	beforeKill(leader)
 	leader.host.Kill() // board.kill would take time, which must count
-	s.demandWrite(how, toFailOver, s.forWitness())
+	s.demandWrite(how, toFailOver, s.forWitness(), s.forRivals())
 
 	if leader.process != nil {
 		leader.stop()
