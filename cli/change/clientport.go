@@ -102,7 +102,12 @@ func (c *Change) writePortFile() error {
 // or if the member in the data has served clients without TLS, as before an uninstallation with --keep-data. Settings
 // beside data prove nothing by themselves, since a tool may have written them anew.
 func (c installation) keepsPort() bool {
-	return c.before != nil && (installer("RESTORE_FROM") != "" || offline.WasOpen(cmp.Or(c.old.DataDir, c.dataDir())))
+	if c.before == nil {
+		return false
+	}
+
+	isRestored := installer("RESTORE_FROM") != ""
+	return isRestored || offline.WasOpen(cmp.Or(c.old.DataDir, c.dataDir()))
 }
 
 // closePort is install.sh's step that gives a new member its client port, and its settings for k3s. If k3s has data,

@@ -86,7 +86,7 @@ func TestPortWithExistingSettings(t *testing.T) {
 	const open, closed = "http://localhost:2379", "https://127.0.0.1:2379"
 	for name, test := range map[string]struct {
 		lines      string
-		served     string // the client URL of the member in the data; empty: there is no data
+		served     string // the client URL of the member in the data; empty if there is no data
 		hasService bool
 		want       string
 	}{
