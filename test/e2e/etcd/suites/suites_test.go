@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"limpet/test/e2e/harness/proc"
+	"limpet/test/e2e/harness/programs"
 )
 
 // testsModule is the module with etcd's tests. The go.mod of e2e has its version.
@@ -34,24 +35,22 @@ func TestEtcds(t *testing.T) {
 	if os.Getenv("E2E_LONG") == "" {
 		t.Skip("this takes up to half an hour, and needs E2E_LONG=1")
 	}
-	folder, programs := copyModule(t), linkPrograms(t)
+	folder, binDir := copyModule(t), linkPrograms(t)
 	for _, pkg := range []string{"common", "e2e"} {
 		t.Run(pkg, func(t *testing.T) {
 			reasons := exceptionReasons(t, pkg)
 			tests := filepath.Join(t.TempDir(), pkg+".test")
 			run(t, folder, "go", "test", "-c", "-tags=e2e", "-o", tests, "./"+pkg)
 			dir := filepath.Join(folder, pkg) // the tests expect their files in this folder
-			for name := range strings.Lines(run(t, dir, tests, "-test.list=^Test", "-bin-dir="+programs)) {
+			for name := range strings.Lines(run(t, dir, tests, "-test.list=^Test", "-bin-dir="+binDir)) {
 				name = strings.TrimSpace(name)
 				t.Run(name, func(t *testing.T) {
 					if reason := reasons[name]; reason != "" {
 						t.Skip(reason)
 					}
-					cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.run=^"+name+"$", "-test.timeout="+testTimeout.String(), "-bin-dir="+programs)
-					cmd.Dir = dir
-					if usesEtcdutl.MatchString(name) { // the tests pass only variables with etcd's prefixes on
-						cmd.Env = append(os.Environ(), "ETCD_SNAPSHOT_FORMAT=etcd")
-					}
+					cmd := exec.CommandContext(t.Context(), tests, "-test.v", "-test.run=^"+name+"$",
+						"-test.timeout="+testTimeout.String(), "-bin-dir="+binDir)
+					cmd.Dir, cmd.Env = dir, environment(name)
 					// The exit code also depends on leaked goroutines, which TestMain checks.
 					out, _ := cmd.CombinedOutput()
 					if !hasPassed(name, string(out)) {
@@ -61,6 +60,18 @@ func TestEtcds(t *testing.T) {
 			}
 		})
 	}
+}
+
+// environment returns the variables for one of etcd's tests.
+func environment(name string) []string {
+	switch {
+	case usesEtcdutl.MatchString(name): // the tests pass only variables with etcd's prefixes on
+		return append(os.Environ(), "ETCD_SNAPSHOT_FORMAT=etcd")
+	case name == "TestWatchDelayForEvent":
+		// It allows 150 ms for a put and its event beside large reads. One sync of a shared disk can take longer.
+		return append(os.Environ(), "TMPDIR="+programs.FastTempDir())
+	}
+	return os.Environ()
 }
 
 // hasPassed reports whether the output shows that a test has passed. A test that skips itself, or all of its subtests,
