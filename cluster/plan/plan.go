@@ -123,7 +123,7 @@ type Step struct {
 //	    long, keep as many learners as voters are absent. Their votes would not let
 //	    more members fail, and no learner would be left to replace the voter.
 //	R6  Remove from raft who was removed from the membership and still has a vote,
-//	    the leader last.
+//	    the leader last. For the leader, this step means a hand-over.
 //	R7  When a member that replaces another one is promoted, remove the other one
 //	    from the membership if it is still absent (then R1 applies). This comes
 //	    before R2: with both votes, the loss of the new member could end the
@@ -401,10 +401,18 @@ func (p *planner) removeReplaced() (Step, bool) {
 	})
 }
 
-// removeSelf applies R6 to the leader.
+// removeSelf applies R6 to the leader. A witness that has heard of the removal no longer answers this leader, so it
+// counts as present. That is safe: the leader only hands over, and the next one decides with its own view.
 func (p *planner) removeSelf() (Step, bool) {
+	present := p.presentVoters
+	for _, m := range p.sorted {
+		if m.Witness && m.hasVote() && !m.Present {
+			present++
+		}
+	}
+
 	return p.first(RemoveRaft, "was removed from the membership", func(m *Member) bool {
-		return m.ID == p.Self && m.InRaft && !m.InState && p.hasQuorumWithout(m)
+		return m.ID == p.Self && m.InRaft && !m.InState && isQuorum(p.voters-1, present-1)
 	})
 }
 

@@ -52,6 +52,7 @@ func neverStarted(m *Member) {
 	away(day)(m)
 }
 func behind(m *Member)      { m.Match = 100 }
+func witness(m *Member)     { m.Witness = true }
 func unknownLog(m *Member)  { m.Match = 0 }
 func justStarted(m *Member) { m.PresentSince = now.Add(-time.Second) }
 
@@ -133,7 +134,8 @@ var nextTable = []struct {
 	{name: "R5: a voter that is absent for long is replaced",
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4)}, want: Step{Kind: Promote, ID: 4, Replaces: 3}},
 	{name: "R5: a witness does not replace it",
-		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4).with(func(m *Member) { m.Witness = true })}, want: Step{Kind: Promote, ID: 4}},
+		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4).with(witness)},
+		want:    Step{Kind: Promote, ID: 4}},
 	{name: "R5: it is replaced even with MaxVoters voters", max: 3,
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), auto(4)}, want: Step{Kind: Promote, ID: 4, Replaces: 3}},
 	{name: "R5: only one member replaces it, and MaxVoters holds for the other", max: 3,
@@ -173,6 +175,13 @@ var nextTable = []struct {
 		want: Step{ID: 1}, why: "was removed from the membership, but without its vote there would be no quorum"},
 	{name: "R6: the leader stays if the others would have no quorum", members: []Member{voter(1).with(removed), voter(2), voter(3).with(away(day))},
 		want: Step{ID: 1}, why: "was removed from the membership, but without its vote there would be no quorum"},
+	{name: "R6: the leader is removed although the witness does not answer it",
+		members: []Member{voter(1).with(removed), voter(2), voter(3).with(witness, away(0))},
+		want:    Step{Kind: RemoveRaft, ID: 1}},
+	{name: "R6: the leader stays if only the witness answers",
+		members: []Member{voter(1).with(removed), voter(2).with(away(0)), voter(3).with(witness)},
+		want:    Step{ID: 1},
+		why:     "was removed from the membership, but without its vote there would be no quorum"},
 
 	{name: "R7: a replaced member is removed",
 		members: []Member{voter(1), voter(2), voter(3).with(away(time.Hour)), voter(4).with(replaces(3))}, want: Step{Kind: RemoveMember, ID: 3}},
