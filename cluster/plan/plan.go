@@ -406,7 +406,11 @@ func (p *planner) removeReplaced() (Step, bool) {
 func (p *planner) removeSelf() (Step, bool) {
 	present := p.presentVoters
 	for _, m := range p.sorted {
-		if m.Witness && m.hasVote() && !m.Present {
+		switch {
+		case m.ID == p.Self || !m.hasVote():
+		case !m.InState: // two removed voters could hand over to each other without end
+			return Step{}, false
+		case m.Witness && !m.Present:
 			present++
 		}
 	}
